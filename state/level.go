@@ -34,9 +34,11 @@ const (
 	LevelPlacement FeatureLevel = 7
 	// LevelCopies adds the records of [Copy] with their commands, [FailoverUpdate], [ForgetNode.UseStandbys] and [StartOver.SameFiles].
 	LevelCopies FeatureLevel = 8
+	// LevelWorkloads makes updates, placement, endpoints and limits follow Kubernetes, and adds [ObjectNamespace] and [ObjectBudget].
+	LevelWorkloads FeatureLevel = 9
 
 	// MaxFeatureLevel is the highest level that this build understands. A command's result must never depend on it.
-	MaxFeatureLevel = LevelCopies
+	MaxFeatureLevel = LevelWorkloads
 )
 
 // levelMark precedes the level at the end of [Node.Version]. Agents of the first release reject unknown fields but accept any version,

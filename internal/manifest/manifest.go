@@ -50,7 +50,12 @@ type Set struct {
 // Parse reads all objects of the files, or none. namespace, if set, is for objects that name none, and no object may name
 // another. [Mistakes] takes the error apart.
 func Parse(files []File, namespace string) (Set, error) {
-	r := reader{namespace: namespace, seen: map[[3]string]Object{}}
+	return ParseAt(files, namespace, state.MaxFeatureLevel)
+}
+
+// ParseAt is [Parse] for a mesh of that feature level. What its older agents would ignore is dropped, with a notice.
+func ParseAt(files []File, namespace string, level state.FeatureLevel) (Set, error) {
+	r := reader{level: level, namespace: namespace, seen: map[[3]string]Object{}}
 	size := 0
 	for _, f := range files {
 		if size += len(f.Data); size > MaxSize {
@@ -109,6 +114,7 @@ func tooLarge(file string) error {
 }
 
 type reader struct {
+	level           state.FeatureLevel
 	namespace       string
 	documents, size int
 	objects         []Object
@@ -169,7 +175,7 @@ func (r *reader) object(doc yamlfile.Document) error {
 	if doc.Size() > MaxObjectSize*5/4 { // leaves room for what is dropped
 		return doc.Errorf("", "the object is larger than the limit of %d KiB", MaxObjectSize>>10)
 	}
-	result := schema.Decode(doc)
+	result := schema.DecodeAt(doc, r.level)
 	v := validator{problems: result.Problems}
 	if result.Object != nil {
 		r.add(doc, result.Object, &v)

@@ -15,6 +15,7 @@ import (
 	kjson "sigs.k8s.io/json"
 
 	"github.com/drover-mesh/drover/internal/yamlfile"
+	"github.com/drover-mesh/drover/state"
 )
 
 const (
@@ -40,8 +41,11 @@ type Result struct {
 }
 
 // Decode decodes one object and applies the table to it.
-func Decode(doc yamlfile.Document) Result {
-	d := decoder{index: table()}
+func Decode(doc yamlfile.Document) Result { return DecodeAt(doc, state.MaxFeatureLevel) }
+
+// DecodeAt is [Decode] for a mesh of that feature level.
+func DecodeAt(doc yamlfile.Document, level state.FeatureLevel) Result {
+	d := decoder{index: table(), level: level}
 	k, ok := d.kind(doc.Text("apiVersion"), doc.Text("kind"))
 	if !ok {
 		return d.Result
@@ -55,6 +59,7 @@ func Decode(doc yamlfile.Document) Result {
 type decoder struct {
 	*index
 	Result
+	level     state.FeatureLevel
 	items     int
 	malformed bool // a value has the wrong type
 }
@@ -77,6 +82,7 @@ func (d *decoder) notice(name string, c class, why string) {
 
 func (d *decoder) kind(apiVersion, name string) (kind, bool) {
 	k, known := d.kinds[name]
+	k.rule = k.at(d.level)
 	switch {
 	case name == "":
 		d.failf("", "not a Kubernetes object: want a map with apiVersion, kind and metadata")
@@ -172,7 +178,7 @@ func (d *decoder) field(at, name string, value any, owner reflect.Type, classify
 		d.failf(at, "unknown field: %s", d.suggest(name, owner))
 		return false
 	}
-	r := d.rules[fieldKey{owner.Name(), name}]
+	r := d.rules[fieldKey{owner.Name(), name}].at(d.level)
 	if r.class == honoured && r.notIn != "" && strings.Contains(at, r.notIn) {
 		r.class = refused
 	}

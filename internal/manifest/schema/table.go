@@ -3,10 +3,13 @@
 package schema
 
 import (
+	"fmt"
 	"maps"
 	"reflect"
 	"strings"
 	"sync"
+
+	"github.com/drover-mesh/drover/state"
 )
 
 type class uint8
@@ -25,6 +28,8 @@ type rule struct {
 	why    string
 	except []string // values that are honoured whatever the class
 	notIn  string   // an honoured field is refused in paths that contain this
+
+	since state.FeatureLevel // below it, an honoured field is ignored
 }
 
 func honour(names string) rule      { return rule{class: honoured, names: names} }
@@ -41,12 +46,30 @@ func (r rule) outside(path, why string) rule {
 	return r
 }
 
+// from marks fields that earlier releases ignored. They can't be refused below the level, because those releases accepted them.
+func (r rule) from(level state.FeatureLevel) rule {
+	r.since = level
+	return r
+}
+
+// at returns the rule that holds in a mesh of that level.
+func (r rule) at(level state.FeatureLevel) rule {
+	if level < r.since {
+		r.class, r.why = ignored, needsLevel(r.since)
+	}
+	return r
+}
+
+func needsLevel(level state.FeatureLevel) string {
+	return fmt.Sprintf("no effect below feature level %d: run drover mesh upgrade, and apply it again", level)
+}
+
 // rules maps the name of a Kubernetes type to the rules of its fields. A field without a rule is refused.
 type rules map[string][]rule
 
 func allRules() rules {
 	all := objectRules()
-	for _, more := range []rules{podRules(), containerRules(), volumeRules(), placementRules()} {
+	for _, more := range []rules{networkRules(), podRules(), containerRules(), volumeRules(), placementRules()} {
 		maps.Copy(all, more)
 	}
 	return all

@@ -32,6 +32,11 @@ func (s *Service) ApplyObjects(ctx context.Context, req *droverv1.ApplyObjectsRe
 	if err != nil {
 		return nil, err
 	}
+	if v.FeatureLevel() < state.MaxFeatureLevel { // mistakes are reported first, because that needs no quorum
+		if set, err = manifest.ParseAt(files, req.GetNamespace(), v.FeatureLevel()); err != nil {
+			return nil, manifest.APIError(err)
+		}
+	}
 	p := plan{start: v, view: v, withDiffs: req.GetDryRun()}
 	for _, in := range set.Objects {
 		if r := v.Require(in.Requires()); !r.OK {
