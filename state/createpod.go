@@ -66,7 +66,7 @@ func (c CreatePod) apply(m *Machine) Result {
 	if reason := m.checkVolumes(c.Name, c.Needs, c.Node); reason != "" {
 		return refused("%s", reason)
 	}
-	if reasons := m.View().portConflicts(c.Needs); len(reasons) > 0 {
+	if reasons := m.View().portConflicts(c.Needs, c.Node); len(reasons) > 0 {
 		return refused("%s", strings.Join(reasons, "; "))
 	}
 	pod := Pod{
@@ -76,6 +76,7 @@ func (c CreatePod) apply(m *Machine) Result {
 	if reason := m.View().checkAntiAffinity(pod, c.Node); reason != "" {
 		return refused("%s", reason)
 	}
+	pod.KubeletEnv = m.t.level >= LevelWorkloads
 	m.usePermit(PermitCreate, pod.Name)
 	if pod.Standby == nil {
 		m.dropStandbyCopies(pod.Needs.Volumes...)

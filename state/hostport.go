@@ -7,7 +7,7 @@ import (
 	"github.com/drover-mesh/drover/state/internal/table"
 )
 
-// A HostPort is a port on which every node forwards outside traffic to a pod, wherever the pod runs.
+// A HostPort is a port on which every node forwards outside traffic to a pod, wherever the pod runs. But see [View.LocalPorts].
 type HostPort struct {
 	Port     uint16     `json:"port"` // on the nodes
 	Protocol IPProtocol `json:"protocol"`
@@ -49,21 +49,36 @@ func checkHostPorts(ports []HostPort) (reason string) {
 	return ""
 }
 
-// portConflicts returns why a new pod can't have its host ports. A host port is unique in the mesh, because every node forwards
-// it.
-func (v View) portConflicts(needs Needs) (reasons []string) {
+// LocalPorts reports whether a pod has its host ports only on its own node. That is so for a DaemonSet's pods, which never move.
+func (v View) LocalPorts(needs Needs) bool { return needs.Daemon && v.t.level >= LevelWorkloads }
+
+// portConflicts returns why a new pod can't have its host ports on a node.
+func (v View) portConflicts(needs Needs, node string) (reasons []string) {
 	for _, p := range needs.HostPorts {
 		if v.usedByMesh(p.Port) {
 			reasons = append(reasons, fmt.Sprintf("port %d is the mesh's own", p.Port))
 		}
-		if pod, ok := table.Get(v.t.podByHostPort, p.String()); ok {
-			reasons = append(reasons, fmt.Sprintf("host port %s leads to pod %s already, at every node", p, pod))
+		if pod, where := v.hostPortUser(p, needs, node); pod != "" {
+			reasons = append(reasons, fmt.Sprintf("host port %s leads to pod %s already, at %s", p, pod, where))
 		}
 		if service, ok := table.Get(v.t.serviceByClaim, p.String()); ok {
 			reasons = append(reasons, fmt.Sprintf("host port %s is a node port of %s", p, service))
 		}
 	}
 	return reasons
+}
+
+// hostPortUser returns a pod that has the port where a new pod on the node would have it, or "".
+func (v View) hostPortUser(p HostPort, needs Needs, node string) (pod, where string) {
+	for name := range v.t.podsByPort.names(p.String()) {
+		switch other := table.At(v.t.pods, name); {
+		case !v.LocalPorts(other.Needs):
+			return name, "every node"
+		case !v.LocalPorts(needs) || other.Node == node:
+			return name, other.Node
+		}
+	}
+	return "", ""
 }
 
 // usedByMesh reports whether any node uses the port for mesh traffic.

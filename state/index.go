@@ -13,7 +13,7 @@ import (
 type indexes struct {
 	podByUID      table.Map[string, string]
 	podByAddr     table.Map[uint32, string] // see addrKey and retireAddress
-	podByHostPort table.Map[string, string] // by [HostPort.String]
+	podsByPort    nameIndex                 // by [HostPort.String]
 	podsByNode    nameIndex                 // by each node of nodesOf
 	podsDrained   nameIndex                 // by Pod.DrainedFrom
 	podsByStandby nameIndex                 // by the node that has their standby
@@ -56,7 +56,7 @@ func (m *Machine) putPod(pod Pod) {
 	old, existed := table.Get(t.pods, pod.Name)
 	table.Put(&t.pods, pod.Name, pod)
 	t.indexCopies(pod.Name, old, pod)
-	if pod.Stopped || pod.Deleting {
+	if pod.Stopped || pod.Deleting && t.level < LevelWorkloads {
 		m.setReady(pod.UID, false)
 	}
 	if !existed || !bytes.Equal(old.Manifest, pod.Manifest) {
@@ -70,7 +70,7 @@ func (m *Machine) putPod(pod Pod) {
 		table.Put(&t.podByUID, pod.UID, pod.Name)
 		m.claimAddress(pod)
 		for _, port := range pod.Needs.HostPorts {
-			table.Put(&t.podByHostPort, port.String(), pod.Name)
+			t.podsByPort.add(port.String(), pod.Name)
 		}
 		t.indexPlacement(pod)
 	case old.Node != pod.Node || old.Migration != pod.Migration || old.DrainedFrom != pod.DrainedFrom:
@@ -115,7 +115,7 @@ func (m *Machine) dropPod(pod Pod) {
 	table.Remove(&t.podByUID, pod.UID)
 	m.retireAddress(pod)
 	for _, port := range pod.Needs.HostPorts {
-		table.Remove(&t.podByHostPort, port.String())
+		t.podsByPort.remove(port.String(), pod.Name)
 	}
 	t.unindexPlacement(pod)
 }

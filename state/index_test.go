@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"maps"
 	"net/netip"
+	"path"
 	"slices"
 	"testing"
 
@@ -81,7 +82,9 @@ func readIndexes(v View) lookups {
 		pod, _ := v.PodByUID(uid)
 		l.ByUID[uid] = pod.Name
 	}
-	maps.Insert(l.ByPort, table.All(v.t.podByHostPort))
+	for key := range table.All(v.t.podsByPort.keys) {
+		l.ByPort[key] = path.Base(key)
+	}
 	maps.Insert(l.ByAddr, table.All(v.t.podByAddr))
 	for _, node := range workloadNodes {
 		for _, pod := range v.PodsAt(node) {
@@ -115,7 +118,7 @@ func scanRecords(v View) lookups {
 	for _, pod := range v.Pods() {
 		l.ByUID[pod.UID], l.ByAddr[addrKey(pod.Addr)] = pod.Name, pod.Name
 		for _, port := range pod.Needs.HostPorts {
-			l.ByPort[port.String()] = pod.Name
+			l.ByPort[port.String()+"/"+pod.Name] = pod.Name
 		}
 		l.Owned[pod.Node] = append(l.Owned[pod.Node], pod.Name)
 		if pod.DrainedFrom != "" {

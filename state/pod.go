@@ -43,6 +43,9 @@ type Pod struct {
 	Kubernetes *KubernetesPod `json:"kubernetes,omitempty"`
 	// Object is the version of the Pod object that the pod matches, or zero for a pod that was not applied.
 	Object ObjectVersion `json:"object,omitzero"`
+	// KubeletEnv means that containers get the variables of Services, and that $(NAME) expands as in the kubelet. [CreatePod] sets it
+	// from [LevelWorkloads] on. An older pod's program might fail at its next restart if it got a variable such as REDIS_PORT.
+	KubeletEnv bool `json:"kubeletEnv,omitempty"`
 }
 
 // Addrs returns all addresses of the pod, Addr first.

@@ -23,8 +23,8 @@ func (ReportReadiness) requires() (FeatureLevel, string) { return LevelNetwork, 
 
 func (c ReportReadiness) apply(m *Machine) Result {
 	for _, r := range c.Pods {
-		if pod, ok := m.View().PodByUID(r.UID); ok && pod.Node == c.Node && pod.Epoch == r.Epoch {
-			m.setReady(r.UID, r.Ready && !pod.Stopped && !pod.Deleting && pod.Kubernetes == nil)
+		if pod, ok := m.View().PodByUID(r.UID); ok && pod.Node == c.Node && pod.Epoch == r.Epoch && !pod.Deleting {
+			m.setReady(r.UID, r.Ready && !pod.Stopped && pod.Kubernetes == nil)
 		}
 	}
 	return Result{OK: true}
@@ -40,4 +40,10 @@ func (m *Machine) setReady(uid string, ready bool) {
 
 // PodReady reports whether the pod may get new connections from Services. A move keeps it. The command that stops, deletes or
 // replaces the pod, or begins a new incarnation, also resets it.
-func (v View) PodReady(uid string) bool { return table.Has(v.t.ready, uid) }
+func (v View) PodReady(uid string) bool {
+	pod, _ := v.PodByUID(uid)
+	return v.PodServing(uid) && !pod.Deleting
+}
+
+// PodServing is like [View.PodReady], but from [LevelWorkloads] on, a pod that is being deleted keeps its last readiness.
+func (v View) PodServing(uid string) bool { return table.Has(v.t.ready, uid) }

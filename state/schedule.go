@@ -77,9 +77,6 @@ func Schedule(v View, r Request) Decision {
 	s := newScheduler(v, r)
 	s.rules, s.seen = s.placementRules(), s.observe()
 	s.taken = v.allocations(s.uid(), r.Planned)
-	if r.Pod == nil { // a pod that moves keeps its host ports
-		s.portConflicts = v.portConflicts(s.Needs)
-	}
 	var d Decision
 	for _, n := range v.candidates(r.To) {
 		d.Nodes = append(d.Nodes, s.fit(n))
@@ -115,8 +112,7 @@ type scheduler struct {
 	from  Node                  // the pod's current node; zero for a new pod
 	taken map[string]Allocation // by node, without the pod
 
-	portConflicts []string                     // the same at every node
-	knownDomains  map[string]map[string]string // caches domains, unless it is nil
+	knownDomains map[string]map[string]string // caches domains, unless it is nil
 }
 
 func newScheduler(v View, r Request) scheduler {

@@ -109,7 +109,12 @@ func noSpareCopy(s scheduler, n Node, _ Allocation) []string {
 	return nil
 }
 
-func freePorts(s scheduler, _ Node, _ Allocation) []string { return s.portConflicts }
+func freePorts(s scheduler, n Node, _ Allocation) []string {
+	if s.Pod != nil { // a pod that moves keeps its host ports
+		return nil
+	}
+	return s.view.portConflicts(s.Needs, n.Name)
+}
 
 func enoughCapacity(s scheduler, n Node, taken Allocation) []string {
 	if lack := n.shortage(taken.Requested, s.Needs); lack != "" {

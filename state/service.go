@@ -228,7 +228,7 @@ func (v View) portUser(p NodePort) string {
 	if key, ok := table.Get(v.t.serviceByClaim, p.id()); ok {
 		return key.String()
 	}
-	if pod, ok := table.Get(v.t.podByHostPort, p.id()); ok {
+	for pod := range v.t.podsByPort.names(p.id()) {
 		return "pod " + pod + " as a host port"
 	}
 	if v.usedByMesh(p.NodePort) {

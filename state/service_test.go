@@ -179,6 +179,23 @@ func TestReadinessSurvivesAMoveAndNothingElse(t *testing.T) {
 	}
 }
 
+func TestATerminatingPodServesButIsNotReady(t *testing.T) {
+	for level, serves := range map[FeatureLevel]bool{LevelCopies: false, LevelWorkloads: true} {
+		m := upgradedTo(t, networkMesh(t), level)
+		for _, c := range []Command{
+			creation("web", "ams"), ReportReadiness{"ams", []Readiness{{"web", 1, true}}}, MarkDeleting{Name: "web"},
+			ReportReadiness{"ams", []Readiness{{"web", 1, false}}}, // nodes take every terminating pod for unready
+		} {
+			must(t, m, c)
+		}
+		m = reopened(t, m)
+		require.False(t, m.View().PodReady("web"))
+		require.Equal(t, serves, m.View().PodServing("web"))
+		must(t, m, DeletePod{"web", "web"})
+		require.False(t, m.View().PodServing("web"))
+	}
+}
+
 func FuzzServicesShareNoAddress(f *testing.F) {
 	f.Add(`"type":"LoadBalancer","clusterIP":"10.87.0.9","loadBalancerIP":"192.0.2.1","ports":[{"port":80,"nodePort":30080},{"port":81}]`)
 	f.Fuzz(func(t *testing.T, spec string) {
