@@ -148,12 +148,11 @@ func (r *Router) Flushed(ctx context.Context, flushed chan<- struct{}) error {
 //	  iifname "drv*" ip daddr != PODS udp dport PORT drop
 //	}
 func (r *Router) addClients(x index, ports []published) error {
-	conn, err := nftables.New(nftables.WithNetNSFd(int(r.ns)))
+	change, err := nft.Replace(int(r.ns), clientsTable)
 	if err != nil {
 		return fmt.Errorf("translating clients: %w", err)
 	}
-	f := filter{nft.Change{Conn: conn, Table: &nftables.Table{Name: clientsTable, Family: nftables.TableFamilyINet}}}
-	f.Empty()
+	f, conn := filter{change}, change.Conn
 	answers := f.Chain("answers", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityFilter, 0)
 	leaves := func(pods netip.Prefix) []expr.Any {
 		ip := nft.HeaderOf(pods.Addr())
@@ -176,6 +175,7 @@ func (r *Router) addClients(x index, ports []published) error {
 		return wrap(conn.Flush(), "keeping what comes for pods from leaving for elsewhere (nf_tables)")
 	}
 	clients := f.Chain("clients", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource, 1)
+	f.keepClients(answers, r.networks(x))
 	again := f.Chain("again", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityRaw, 0)
 	strays := f.Chain("strays", nftables.ChainTypeFilter, nftables.ChainHookInput, nftables.ChainPriorityFilter, 0)
 	for _, pods := range r.networks(x) {
@@ -196,7 +196,7 @@ func (r *Router) addClients(x index, ports []published) error {
 		f.remapOnce(ip.Family(), ip.Source(expr.CmpOpEq, r.cfg.PodCIDR))
 	}
 	if len(ports) > 0 {
-		r.addHostPorts(f, clients, r.networks(x), ports)
+		r.addHostPorts(f, clients, x, ports)
 	}
 	if err := conn.Flush(); err != nil {
 		return fmt.Errorf("translating clients (nf_tables with NAT, and for host ports nft_socket and nft_fib): %w", err)

@@ -151,7 +151,7 @@ func (f filter) addHomes(homes []ClusterNode) {
 					nft.DestinationPort(unix.IPPROTO_TCP, expr.CmpOpEq, service.Port()), []expr.Any{
 						&expr.Numgen{Register: 1, Type: unix.NFT_NG_RANDOM, Modulus: uint32(len(endpoints) - i)},
 						&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: word(0)},
-					}, published{HostPort{To: e.Port()}, e.Addr()}.passOn(ip))
+					}, published{HostPort: HostPort{To: e.Port()}, pod: e.Addr()}.passOn(ip))
 			}
 		}
 	}

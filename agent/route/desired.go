@@ -39,6 +39,8 @@ type Pod struct {
 	Node string // owner; "" or this node's name means here. The pod is unreachable if its owner is not a peer.
 	// HostPorts are forwarded to the pod by every host, for traffic from outside the mesh. No two pods may share a host port.
 	HostPorts []HostPort
+	// LocalPorts means that only the owner has the host ports, so pods of other nodes may have the same. The pod must never move.
+	LocalPorts bool
 	// Kubernetes means that the pod has its address from a cluster, and not from the mesh's pod network.
 	Kubernetes bool
 }
@@ -95,7 +97,12 @@ func (d Desired) index(cfg Config) (index, error) {
 		}
 		x.uids[p.Addr] = p.UID
 		for _, port := range p.HostPorts {
-			x.ports = append(x.ports, published{port, p.Addr})
+			switch owner := x.peers[p.Node]; {
+			case !p.LocalPorts || p.Node == cfg.Node || p.Node == "":
+				x.ports = append(x.ports, published{HostPort: port, pod: p.Addr, local: p.LocalPorts})
+			case owner.IsValid() && p.Addr.Is4():
+				x.ports = append(x.ports, published{HostPort: port, pod: p.Addr, peer: owner})
+			}
 		}
 		x.owners[p.Addr] = p.Node
 		if p.Node == cfg.Node {

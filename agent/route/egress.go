@@ -173,8 +173,7 @@ const lostAnchor = 0xffffff58
 //	}
 func (f filter) addLost() {
 	f.Rule(f.Chain("lost", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityFilter, 0),
-		[]expr.Any{&expr.Ct{Key: expr.CtKeyMARK, Register: 1}, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: word(lostAnchor)}},
-		nft.Protocol(unix.IPPROTO_TCP), []expr.Any{&expr.Reject{Type: unix.NFT_REJECT_TCP_RST}})
+		nft.Mark(lostAnchor), nft.Protocol(unix.IPPROTO_TCP), []expr.Any{&expr.Reject{Type: unix.NFT_REJECT_TCP_RST}})
 }
 
 // loseAnchors ends the TCP connections with one of the marks, and lets such UDP flows begin again on this node.

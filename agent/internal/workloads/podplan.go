@@ -97,7 +97,7 @@ func (p placement) schedule(s step, preferred string) step {
 	v := p.assumed.WithoutPod(p.object.QualifiedName())
 	r := state.Request{Needs: p.manifest.Needs(), Manifest: p.object.Manifest, To: preferred, Ready: p.ready, Measured: p.measured}
 	if p.object.Owner.Kind == state.ObjectDaemonSet {
-		r.Open = p.manifest.NodeName()
+		r.Open, r.Needs.Daemon = p.manifest.NodeName(), true
 	} else if s.verb == create && preferred == p.volumeNode() {
 		r.Open = preferred // the old pod is gone, and its replacement can't start elsewhere. A drain waits for it
 	}

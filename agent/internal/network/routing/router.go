@@ -168,7 +168,7 @@ func desired(v state.View) route.Desired {
 			ports = append(ports, route.HostPort{Port: port.Port, To: port.To, Protocol: protocols[port.Protocol]})
 		}
 		for _, addr := range p.Addrs() {
-			d.Pods = append(d.Pods, route.Pod{UID: p.UID, Addr: addr, Node: p.Node, HostPorts: ports, Kubernetes: p.Kubernetes != nil})
+			d.Pods = append(d.Pods, route.Pod{UID: p.UID, Addr: addr, Node: p.Node, HostPorts: ports, LocalPorts: v.LocalPorts(p.Needs), Kubernetes: p.Kubernetes != nil})
 		}
 	}
 	return d

@@ -34,6 +34,10 @@ type Flow struct {
 	Unanswered bool `json:"-"`
 }
 
+// KeptClient is drover's mark for a connection whose destination this host translates, and whose source it must leave unchanged.
+// Its other marks are nodes' addresses, and this is none.
+const KeptClient = 88
+
 // DNAT reports whether the host changes the destination of the connection.
 func (f Flow) DNAT() bool { return !f.Passive && f.Orig.Dst != f.Reply.Src }
 
