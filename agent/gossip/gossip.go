@@ -68,11 +68,13 @@ type Mesh struct {
 	keyring *memberlist.Keyring
 	stop    context.CancelFunc // cancels dials and joins
 	running sync.WaitGroup     // the goroutines that join and probe
+	opened  time.Time
 
 	mu        sync.Mutex
 	members   map[string]Member
-	leaving   map[string]bool // members that have announced their leave
-	suspected map[string]bool // declared dead by memberlist, but Alive until a probe fails
+	since     map[string]time.Time // when each member got its state
+	leaving   map[string]bool      // members that have announced their leave
+	suspected map[string]bool      // declared dead by memberlist, but Alive until a probe fails
 	watchers  map[chan struct{}]bool
 	rtts      map[string][]time.Duration
 	acks      map[string]ack
@@ -99,7 +101,9 @@ func Open(ctx context.Context, config Config) (*Mesh, error) {
 		log:       config.Log,
 		limited:   newLimitedLog(config.Log),
 		stop:      stop,
+		opened:    time.Now(),
 		members:   make(map[string]Member),
+		since:     make(map[string]time.Time),
 		leaving:   make(map[string]bool),
 		suspected: make(map[string]bool),
 		watchers:  make(map[chan struct{}]bool),
@@ -197,7 +201,7 @@ func (m *Mesh) Watch(ctx context.Context) <-chan struct{} {
 func (m *Mesh) setState(node string, s State) {
 	member := m.members[node]
 	member.State = s
-	m.members[node] = member
+	m.members[node], m.since[node] = member, time.Now()
 	delete(m.leaving, node)
 	delete(m.suspected, node)
 	m.changed()

@@ -34,10 +34,11 @@ func newStack(env feature.Env, m mesh.Feature) *stack {
 	}
 	s.servesServices.Store(true) // the previous agent's table works on
 	services := service.New(service.Config{
-		Node: env.Node.Name, State: m.LastKnown, Catalog: &s.catalog, Members: m.Gossip.Members, RTT: m.Gossip.RTT, Log: env.Log,
+		Node: env.Node.Name, State: m.LastKnown, Catalog: &s.catalog, Members: m.Gossip.Members, Lost: m.Gossip.Lost, RTT: m.Gossip.RTT, Log: env.Log,
 		Applied: func(err error) { s.servicesApplied(err, hasServiceTable) },
 	})
-	resolver := &dns.Keeper{RunDir: env.Node.RunDir, Detach: env.Detach, State: m.LastKnown, Catalog: s.catalog.Of, Log: env.Log}
+	live := func(v state.View) catalog.Catalog { return s.catalog.Live(v, m.Gossip.Lost) }
+	resolver := &dns.Keeper{RunDir: env.Node.RunDir, Detach: env.Detach, State: m.LastKnown, Catalog: live, Log: env.Log}
 	nameservers := podconfig.Nameservers()
 	policies := policy.New(policy.Config{Node: env.Node.Name, State: m.LastKnown, Catalog: &s.catalog, Resolvers: nameservers[:], Log: env.Log})
 	s.loops = append(s.loops, services.Run, resolver.Run, policies.Run)

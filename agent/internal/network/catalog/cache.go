@@ -21,7 +21,7 @@ type Cache struct {
 	services map[state.ObjectKey]parsed[*corev1.ServiceSpec]
 }
 
-// Of returns the view's catalog, which callers share. It is empty below [state.LevelNetwork].
+// Of returns the view's catalog, which callers share, as if no node were lost. It is empty below [state.LevelNetwork].
 func (c *Cache) Of(v state.View) Catalog { return c.last.Of(v, c.build) }
 
 func (c *Cache) build(v state.View) (all Catalog) {
@@ -35,10 +35,10 @@ func (c *Cache) build(v state.View) (all Catalog) {
 		}
 		pods[p.UID] = c.pods[p.UID].update(p.Manifest, parsePod)
 		pod := pods[p.UID].value
-		pod.UID, pod.Node, pod.Addrs, pod.Ready = p.UID, p.Node, p.Addrs(), v.PodReady(p.UID)
+		pod.UID, pod.Node, pod.Addrs, pod.Ready, pod.Serving = p.UID, p.Node, p.Addrs(), v.PodReady(p.UID), v.PodServing(p.UID)
 		pod.Name = strings.TrimSuffix(p.Name, state.QualifiedName(pod.Namespace, ""))
 		all.Pods = append(all.Pods, pod)
-		if !p.Stopped {
+		if !p.Stopped && !finished(v, p) {
 			running.add(&pod)
 		}
 	}
@@ -50,11 +50,17 @@ func (c *Cache) build(v state.View) (all Catalog) {
 		selected := running.selectedBy(o.Namespace, spec)
 		all.Services = append(all.Services, Service{
 			Name: o.Name, Namespace: o.Namespace, Spec: spec, ClusterIP: at.ClusterIP, LoadBalancerIP: at.LoadBalancerIP,
-			Pods: selected, Ports: portsOf(spec, selected, at.NodePorts),
+			Pods: without(selected, func(p Pod) bool { return !listed(spec, p) }), Ports: portsOf(spec, selected, at.NodePorts),
 		})
 	}
 	c.pods, c.services = pods, services
 	return all
+}
+
+// finished reports whether a controller has recorded that the pod has succeeded or failed.
+func finished(v state.View, p state.Pod) bool {
+	o, _ := v.ObjectNamed(state.ObjectPod, p.Name)
+	return v.FeatureLevel() >= state.LevelWorkloads && o.UID == p.Object.UID && !o.Status.Finished.IsZero()
 }
 
 // parsed is a manifest and what was read from it.
@@ -116,7 +122,7 @@ func (x byLabel) selectedBy(namespace string, spec *corev1.ServiceSpec) (pods []
 		}
 	}
 	for _, pod := range fewest {
-		if (pod.Ready || spec.PublishNotReadyAddresses) && labels.ValidatedSetSelector(spec.Selector).Matches(labels.Set(pod.Labels)) {
+		if (pod.Serving || listed(spec, *pod)) && labels.ValidatedSetSelector(spec.Selector).Matches(labels.Set(pod.Labels)) {
 			pods = append(pods, *pod)
 		}
 	}

@@ -28,7 +28,8 @@ type Pod struct {
 	Labels              map[string]string
 	// Ports are those of the containers and sidecars. Each has its protocol set.
 	Ports []corev1.ContainerPort
-	Ready bool
+	// Serving is like Ready, but stays true while the pod terminates.
+	Ready, Serving bool
 }
 
 // A Service is an applied Service with its addresses and endpoints.
@@ -37,7 +38,7 @@ type Service struct {
 	Spec            *corev1.ServiceSpec
 	// ClusterIP and LoadBalancerIP are zero if the Service has none.
 	ClusterIP, LoadBalancerIP netip.Addr
-	// Pods are the selected pods that are ready. With publishNotReadyAddresses, they are all that are not stopped.
+	// Pods are the selected pods that are ready. With publishNotReadyAddresses, they are all that have not stopped or finished.
 	Pods  []Pod
 	Ports []Port
 }
@@ -49,12 +50,19 @@ type Port struct {
 	Port, NodePort uint16
 	// Endpoints are the Service's pods, without those that lack a named target port.
 	Endpoints []Endpoint
+	// Terminating are the pods that have left Endpoints, but still serve.
+	Terminating []Endpoint
 }
 
 // An Endpoint is a pod and its target port.
 type Endpoint struct {
 	Pod  Pod
 	Port uint16
+}
+
+// listed reports whether a selected pod is a ready endpoint, as podToEndpoint in k8s.io/endpointslice decides it.
+func listed(spec *corev1.ServiceSpec, pod Pod) bool {
+	return pod.Ready || spec.PublishNotReadyAddresses
 }
 
 func portsOf(spec *corev1.ServiceSpec, pods []Pod, nodePorts []state.NodePort) (ports []Port) {
@@ -70,8 +78,10 @@ func portsOf(spec *corev1.ServiceSpec, pods []Pod, nodePorts []state.NodePort) (
 			}
 		}
 		for _, pod := range pods {
-			if target := pod.target(p); target != 0 {
+			if target := pod.target(p); target != 0 && listed(spec, pod) {
 				port.Endpoints = append(port.Endpoints, Endpoint{pod, uint16(target)})
+			} else if target != 0 {
+				port.Terminating = append(port.Terminating, Endpoint{pod, uint16(target)})
 			}
 		}
 		ports = append(ports, port)

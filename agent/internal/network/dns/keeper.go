@@ -74,6 +74,7 @@ func (k *Keeper) Run(ctx context.Context) {
 	k.exits = make(chan struct{}, 1)
 	loop := &follow.Loop[*Config]{
 		Name: "the DNS resolver", State: k.State, Plan: k.plan, Apply: k.apply, Log: k.Log,
+		Every:  ttl * time.Second, // a lost node causes no commit
 		Intact: func(c *Config) bool { return c == nil || k.child.running() && addRoutes(c) == nil },
 	}
 	k.loop.Store(loop)

@@ -79,6 +79,15 @@ func (r *records) service(name string, s catalog.Service) {
 				r.srv(name, port, member(e.Pod), e.Port)
 			}
 		}
+	default: // it waits for its address
+		return
+	}
+	for _, p := range s.Pods {
+		if p.Hostname == "" || p.Subdomain != s.Name { // CoreDNS names such an endpoint by its address
+			for _, addr := range p.Addrs {
+				r.addresses(join(dashed(addr), name), addr)
+			}
+		}
 	}
 }
 

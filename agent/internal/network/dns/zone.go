@@ -14,6 +14,9 @@ import (
 const (
 	ttl        = 5 // seconds, also for negative answers
 	maxAliases = 8 // CNAME records that one query follows
+
+	// schemaVersion is that of the Kubernetes DNS specification, and the text of the only TXT record.
+	schemaVersion = "1.1.0"
 )
 
 // Config is all that a resolver process knows. After a package upgrade, a newer program may get it from the running agent.
@@ -30,7 +33,7 @@ type zone struct {
 }
 
 func newZone(c Config) *zone {
-	z := &zone{podCIDRs: c.PodCIDRs, names: map[string][]Record{origin: {{Type: dns.TypeSOA}}}}
+	z := &zone{podCIDRs: c.PodCIDRs, names: map[string][]Record{origin: {{Type: dns.TypeSOA}}, join("dns-version", origin): {{Type: dns.TypeTXT}}}}
 	seen := map[Record]bool{}
 	for _, r := range c.Records {
 		if _, ok := dns.IsDomainName(cmp.Or(r.Target, r.Name)); !ok || seen[r] { // a pod's name can be too long for DNS
@@ -125,6 +128,8 @@ func (r Record) as(name string) dns.RR {
 		return &dns.PTR{Hdr: h, Ptr: r.Target}
 	case dns.TypeSRV:
 		return &dns.SRV{Hdr: h, Weight: 1, Port: r.Port, Target: r.Target}
+	case dns.TypeTXT:
+		return &dns.TXT{Hdr: h, Txt: []string{schemaVersion}}
 	default:
 		return &dns.SOA{Hdr: h, Ns: origin, Mbox: "hostmaster." + origin, Serial: 1, Minttl: ttl}
 	}

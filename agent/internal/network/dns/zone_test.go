@@ -35,7 +35,7 @@ func shop() catalog.Catalog {
 		Pods: []catalog.Pod{db0, tool, web, pod("db-0.db", "", "", "10.88.0.5"), pod("db-1", "", "db", "10.88.0.6")},
 		Services: []catalog.Service{
 			{
-				Name: "web", Namespace: "shop", Spec: &corev1.ServiceSpec{}, ClusterIP: netip.MustParseAddr("10.87.0.9"), Pods: []catalog.Pod{web},
+				Name: "web", Namespace: "shop", Spec: &corev1.ServiceSpec{}, ClusterIP: netip.MustParseAddr("10.87.0.9"), Pods: []catalog.Pod{web, tool},
 				Ports: []catalog.Port{{Name: "http", Protocol: state.TCP, Port: 80}, {Name: "quic", Protocol: state.UDP, Port: 80}},
 			},
 			{
@@ -69,6 +69,9 @@ func TestNames(t *testing.T) {
 		"A db-0.db" + svc:                     {"10.88.0.2"},
 		"AAAA db-0.db" + svc:                  {"fd00::2"},
 		"A 10-88-0-3.db" + svc:                {"10.88.0.3"},
+		"A 10-88-0-2.db" + svc:                {"10.88.0.2"},
+		"A 10-88-0-3.web" + svc:               {"10.88.0.3"},
+		"TXT dns-version.cluster.local.":      {`"1.1.0"`},
 		"A tool" + svc:                        {"10.88.0.3"},
 		"A web.shop.pod.cluster.local.":       {"10.88.0.4"},
 		"A 10-88-0-4.shop.pod.cluster.local.": {"10.88.0.4"},

@@ -84,7 +84,7 @@ func (e *Enforcer) plan(v state.View) plan {
 		if pod.Node == e.cfg.Node || leaving[pod.UID] {
 			p.local = append(p.local, pod.Addrs...)
 		}
-		pod.Node, pod.Ready = "", false // so that their changes do not rewrite the table
+		pod.Node, pod.Ready, pod.Serving = "", false, false // so that their changes do not rewrite the table
 		p.pods = append(p.pods, pod)
 	}
 	return p

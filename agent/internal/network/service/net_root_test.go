@@ -18,9 +18,10 @@ import (
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
 
-	"github.com/drover-mesh/drover/agent/internal/network/catalog"
 	"github.com/drover-mesh/drover/agent/internal/network/follow"
+	"github.com/drover-mesh/drover/agent/internal/network/routing"
 	"github.com/drover-mesh/drover/agent/route"
+	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/test/isolation"
 )
 
@@ -133,6 +134,7 @@ type network struct {
 func newNetwork(t testing.TB) *network {
 	ams, fra := openSpace(t, netns.New), openSpace(t, netns.New)
 	n := &network{newMesh(t), map[string]*host{"ams": {space: ams}, "fra": {space: fra}}, openSpace(t, netns.New)}
+	n.commit(state.RaiseFeatureLevel{Level: state.LevelWorkloads})
 	ams.ip("link add wan up type veth peer name wan netns "+fra.path(), "addr add 10.77.0.1/24 dev wan", "link set lo up",
 		"link add lan up type veth peer name lan netns "+n.outside.path(), "addr add 192.0.2.1/24 dev lan")
 	fra.ip("link set wan up", "addr add 10.77.0.2/24 dev wan", "link set lo up")
@@ -154,16 +156,9 @@ func newNetwork(t testing.TB) *network {
 
 // sync applies the state on both hosts.
 func (n *network) sync() {
-	v := n.View()
-	d := route.Desired{Services: catalog.Ranges(v), Tracking: true}
-	for _, node := range v.Nodes() {
-		d.Peers = append(d.Peers, route.Peer{Node: node.Name, Underlay: node.Addr.Addr()})
-	}
-	for _, p := range v.Pods() {
-		d.Pods = append(d.Pods, route.Pod{UID: p.UID, Addr: p.Addr, Node: p.Node})
-	}
-	for _, h := range n.hosts {
-		require.NoError(n.t, h.router.Set(n.t.Context(), d))
+	for name, h := range n.hosts {
+		require.NoError(n.t, routing.NewRouter(&routing.Devices{Router: h.router}, routing.Hooks{}).Apply(n.t.Context(), name, n.View()))
+		require.NoError(n.t, h.router.AnchorsError())
 		require.NoError(n.t, h.loop.Check(n.t.Context()))
 	}
 }

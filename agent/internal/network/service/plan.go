@@ -25,6 +25,7 @@ type planner struct {
 	Config
 	distance map[string]time.Duration
 	dead     map[string]bool
+	level    state.FeatureLevel
 }
 
 func (p *planner) plan(v state.View) Plan {
@@ -38,6 +39,7 @@ func (p *planner) plan(v state.View) Plan {
 	for _, n := range hosts {
 		plan.nodes = append(plan.nodes, n.Addr.Addr())
 	}
+	p.level = v.FeatureLevel()
 	p.observe(hosts)
 	for _, s := range p.Catalog.Of(v).Services {
 		if s.ClusterIP.IsValid() {
@@ -60,6 +62,9 @@ func (p *planner) observe(nodes []state.Node) {
 		if n.Name == p.Node {
 			continue
 		}
+		if p.level >= state.LevelWorkloads {
+			p.dead[n.Name] = p.Lost(n.Name)
+		}
 		d, known := before[n.Name]
 		if !known {
 			d = unmeasured
@@ -76,8 +81,10 @@ func (p *planner) add(all map[frontend]backends, s catalog.Service, port catalog
 	if port.Protocol == state.UDP {
 		protocol = unix.IPPROTO_UDP
 	}
-	usable := filter(port.Endpoints, func(pod catalog.Pod) bool { return pod.Addrs[0].Is4() })
-	usable = prefer(usable, func(pod catalog.Pod) bool { return !p.dead[pod.Node] })
+	usable, local := serving(port, func(pod catalog.Pod) bool { return !p.dead[pod.Node] }), serving(port, p.isLocal)
+	if len(usable) == 0 { // perhaps only the agents are gone
+		usable = filter(port.Endpoints, hasIPv4)
+	}
 	b := backends{targets(usable), targets(p.nearest(usable, s.Spec.TrafficDistribution)), s.Spec.SessionAffinity == corev1.ServiceAffinityClientIP}
 	if len(s.Spec.LoadBalancerSourceRanges) == 0 { // refused by apply, but older agents stored it: such a Service stays closed
 		if port.NodePort != 0 {
@@ -88,10 +95,21 @@ func (p *planner) add(all map[frontend]backends, s catalog.Service, port catalog
 		}
 	}
 	if policy := s.Spec.InternalTrafficPolicy; policy != nil && *policy == corev1.ServiceInternalTrafficPolicyLocal {
-		b.preferred = targets(filter(usable, p.isLocal))
+		b.preferred = targets(local)
 	}
 	all[frontend{s.ClusterIP, protocol, port.Port}] = b
 }
+
+// serving returns the ready endpoints that match, or else the terminating ones, as kube-proxy does.
+func serving(port catalog.Port, match func(catalog.Pod) bool) []catalog.Endpoint {
+	keep := func(pod catalog.Pod) bool { return hasIPv4(pod) && match(pod) }
+	if ready := filter(port.Endpoints, keep); len(ready) > 0 {
+		return ready
+	}
+	return filter(port.Terminating, keep)
+}
+
+func hasIPv4(pod catalog.Pod) bool { return pod.Addrs[0].Is4() }
 
 func (p *planner) isLocal(pod catalog.Pod) bool { return pod.Node == p.Node }
 

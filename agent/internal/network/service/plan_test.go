@@ -23,6 +23,8 @@ type mesh struct {
 	t       testing.TB
 	rtt     map[string]time.Duration
 	members []gossip.Member
+	lost    string
+	needs   state.Needs // of the next pods
 }
 
 func newMesh(t testing.TB) *mesh {
@@ -30,7 +32,7 @@ func newMesh(t testing.TB) *mesh {
 	m.commit(state.SetMesh{PodCIDR: netip.MustParsePrefix("10.88.0.0/16")})
 	for i, name := range []string{"ams", "fra", "nyc"} {
 		m.commit(state.RegisterNode{Node: state.Node{
-			Name: name, Site: name, Addr: netip.MustParseAddrPort(fmt.Sprintf("10.77.0.%d:7400", i+1)), Version: state.VersionWithLevel("v1", state.LevelNetwork),
+			Name: name, Site: name, Addr: netip.MustParseAddrPort(fmt.Sprintf("10.77.0.%d:7400", i+1)), Version: state.VersionWithLevel("v1", state.LevelWorkloads),
 		}})
 	}
 	m.commit(state.RaiseFeatureLevel{Level: state.LevelNetwork})
@@ -47,7 +49,7 @@ func (m *mesh) commit(c state.Command) state.Result {
 
 func (m *mesh) config(node string, netns int) Config {
 	return Config{
-		Node: node, NetNS: netns, State: m, Catalog: new(catalog.Cache),
+		Node: node, NetNS: netns, State: m, Catalog: new(catalog.Cache), Lost: func(node string) bool { return node == m.lost },
 		Members: func() []gossip.Member { return m.members }, RTT: func(node string) time.Duration { return m.rtt[node] },
 	}
 }
@@ -55,7 +57,7 @@ func (m *mesh) config(node string, netns int) Config {
 // pod adds a ready pod that every Service selects.
 func (m *mesh) pod(name, node string) netip.Addr {
 	r := m.commit(state.CreatePod{
-		Name: name, UID: name, Node: node, Manifest: []byte(`{"metadata":{"labels":{"app":"web"}}}`),
+		Name: name, UID: name, Node: node, Needs: m.needs, Manifest: []byte(`{"metadata":{"labels":{"app":"web"}}}`),
 		Containers: []state.Container{{Name: "main", Layers: []state.Digest{state.Digest("sha256:" + strings.Repeat("a", 64))}}},
 	})
 	m.ready(name, true)

@@ -27,6 +27,7 @@ type Config struct {
 	State   follow.State
 	Catalog *catalog.Cache
 	Members func() []gossip.Member
+	Lost    func(node string) bool          // takes the place of Members from [state.LevelWorkloads] on
 	RTT     func(node string) time.Duration // zero if unknown
 	NetNS   int                             // descriptor of the host's network namespace, or 0 for the process's
 	Applied func(error)                     // if set, it gets the result of each change of the table

@@ -100,6 +100,28 @@ func TestConnectionsFollowReadiness(t *testing.T) {
 	require.False(t, exists)
 }
 
+func TestATerminatingPodServesWhileNoOtherCan(t *testing.T) {
+	n := newNetwork(t)
+	n.service("web", web)
+	n.run("old", "ams", true)
+	n.run("new", "fra", false)
+	only := func(want, why string) {
+		n.sync()
+		for range 10 {
+			require.Contains(t, n.outside.connect("tcp", clusterIP)(), want+" ", why)
+		}
+	}
+	n.commit(state.MarkDeleting{Name: "old"})
+	only("old", "no other is ready")
+	n.ready("new", true)
+	only("new", "it is ready")
+	n.lost = "fra"
+	only("old", "the other's node is lost")
+	n.lost = ""
+	n.service("web", web+", internalTrafficPolicy: Local")
+	only("old", "no other is on this node")
+}
+
 func TestConnectionsSurviveARestartAndFlushes(t *testing.T) {
 	n := newNetwork(t)
 	n.service("web", web)

@@ -26,6 +26,7 @@ type Service struct {
 	Reader   *cluster.Reader
 	// Seal encrypts the values in a Secret's manifest. The same values must give the same result.
 	Seal func(ctx context.Context, manifest []byte) ([]byte, error)
+	Lost func(node string) bool
 
 	catalog catalog.Cache
 }
@@ -137,7 +138,7 @@ func (s *Service) ListObjects(ctx context.Context, req *droverv1.ListObjectsRequ
 	}
 	var c catalog.Catalog
 	if isNetworkKind(kind) {
-		c = s.catalog.Of(v)
+		c = s.catalog.Live(v, s.Lost)
 	}
 	resp := &droverv1.ListObjectsResponse{}
 	for _, o := range objects {

@@ -40,7 +40,7 @@ func oldMesh(t *testing.T) mesh {
 	committed := &agenttest.Instant{Machine: agenttest.ThreeNodes(t).Machine}
 	reader := cluster.NewReader(committed)
 	reader.SetCaughtUp()
-	return mesh{&Service{State: committed, Proposer: &cluster.Proposer{State: committed}, Reader: reader, Seal: hashValues}, t}
+	return mesh{&Service{State: committed, Proposer: &cluster.Proposer{State: committed}, Reader: reader, Seal: hashValues, Lost: func(string) bool { return false }}, t}
 }
 
 func newMesh(t *testing.T) mesh {

@@ -55,9 +55,7 @@ func describeService(v state.View, c catalog.Catalog, o state.Object) (*droverv1
 		}
 		out.Ports = append(out.Ports, text+"/"+string(protocol))
 	}
-	if i := slices.IndexFunc(c.Services, func(s catalog.Service) bool { return s.Name == o.Name && s.Namespace == o.Namespace }); i >= 0 {
-		out.Endpoints = int64(len(c.Services[i].Pods))
-	}
+	out.Endpoints = int64(len(c.Service(o.Key()).Pods))
 	filled, err := json.Marshal(s)
 	return out, filled, err
 }
