@@ -114,11 +114,12 @@ func (r *Router) AnchorsError() error {
 }
 
 func (r *Router) setAnchors(x index, overlay int) error {
-	conn, err := nftables.New(nftables.WithNetNSFd(int(r.ns)))
+	change, err := nft.Edit(int(r.ns), anchorsTable().Name) // its buffers hold a rule for each of many peers
 	if err != nil {
 		return err
 	}
-	f := filter{nft.Change{Conn: conn, Table: anchorsTable()}}
+	change.Table = anchorsTable()
+	f, conn := filter{change}, change.Conn
 	next := anchorFilter{nodes: slices.SortedFunc(maps.Values(x.peers), netip.Addr.Compare), overlay: overlay}
 	// The kernel's map, unlike r.anchors, also has the nodes that were removed while no agent ran.
 	before, missing := conn.GetSetElements(anchorsMap(f.Table))
@@ -137,6 +138,7 @@ func (r *Router) setAnchors(x index, overlay int) error {
 	f.Empty()
 	f.addReturning(r.cfg.PodCIDR)
 	f.addLost()
+	f.anchorKeptClients(r.cfg.PodCIDR, next.nodes)
 	if err := errors.Join(f.addAnchors(next.nodes, overlay), conn.Flush()); err != nil {
 		return err
 	}

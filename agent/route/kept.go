@@ -1,6 +1,7 @@
 package route
 
 import (
+	"encoding/binary"
 	"net/netip"
 
 	"github.com/google/nftables"
@@ -27,5 +28,44 @@ func (f filter) keepClients(answers *nftables.Chain, networks []netip.Prefix) {
 			&expr.NAT{Type: expr.NATTypeSourceNAT, Family: ip.NFProto, RegAddrMin: 1},
 		})
 		f.Rule(answers, nft.Mark(conntrack.KeptClient), ip.Family(), ip.Source(expr.CmpOpEq, pods), nft.Accept())
+	}
+}
+
+// keptTTL tells a pod's node that the sender has the connection's NAT. No other forwarded packet has it, whatever a client sends.
+const keptTTL = 255
+
+// anchorKeptClients makes replies return through the node that has translated a connection and left its source unchanged:
+//
+//	chain tell { type filter hook forward priority mangle
+//	  ct mark KEPT iifname != "drover-vx" oifname "drover-vx" ip daddr PODS ip ttl set 255
+//	}
+//	chain learn { type filter hook prerouting priority mangle
+//	  iifname "drover-vx" ip ttl 255 ip daddr PODS goto senders
+//	}
+//	chain senders { ether saddr MAC ct mark set PEER accept; ... }
+//
+// A map would not survive a saved ruleset: the library can't tell nft the byte order of its values.
+func (f filter) anchorKeptClients(pods netip.Prefix, peers []netip.Addr) {
+	const ttlOffset, checksumOffset, sourceMACOffset = 8, 10, 6
+	toPods := nft.HeaderOf(pods.Addr()).Destination(expr.CmpOpEq, pods)
+	f.Rule(f.Chain("tell", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityMangle, 0),
+		nft.Mark(conntrack.KeptClient), overlay(expr.CmpOpNeq), nft.Output(expr.CmpOpEq, Device), toPods, []expr.Any{
+			&expr.Immediate{Register: 1, Data: []byte{keptTTL}},
+			&expr.Payload{
+				OperationType: expr.PayloadWrite, SourceRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: ttlOffset, Len: 1,
+				CsumType: expr.CsumTypeInet, CsumOffset: checksumOffset,
+			},
+		})
+	senders := f.Conn.AddChain(&nftables.Chain{Table: f.Table, Name: "senders"})
+	f.Rule(f.Chain("learn", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityMangle, 0), overlay(expr.CmpOpEq), toPods, []expr.Any{
+		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: ttlOffset, Len: 1},
+		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{keptTTL}}, &expr.Verdict{Kind: expr.VerdictGoto, Chain: senders.Name},
+	})
+	for _, underlay := range peers {
+		mac := vtepMAC(underlay)
+		f.Rule(senders, []expr.Any{
+			&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseLLHeader, Offset: sourceMACOffset, Len: uint32(len(mac))},
+			&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: mac},
+		}, nft.SetMark(binary.BigEndian.Uint32(underlay.AsSlice())), nft.Accept())
 	}
 }

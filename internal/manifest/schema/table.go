@@ -55,6 +55,9 @@ func (r rule) from(level state.FeatureLevel) rule {
 // at returns the rule that holds in a mesh of that level.
 func (r rule) at(level state.FeatureLevel) rule {
 	if level < r.since {
+		if r.class == ignored { // earlier releases honoured only the first of its values, the default
+			r.except = r.except[:min(len(r.except), 1)]
+		}
 		r.class, r.why = ignored, needsLevel(r.since)
 	}
 	return r

@@ -21,7 +21,7 @@ import (
 // namedPeers is how many of a pod's peers Anchored names.
 const namedPeers = 10
 
-// Anchored returns the pods with connections that depend on this node wherever the pod runs, because it has given them its address.
+// Anchored returns the pods with connections that depend on this node wherever the pod runs, because it translates them.
 func (c *Carrier) Anchored() ([]api.AnchoredPod, error) {
 	flows, err := c.Table.All()
 	names, pods := map[netip.Addr]string{}, map[string]api.AnchoredPod{}
@@ -33,7 +33,8 @@ func (c *Carrier) Anchored() ([]api.AnchoredPod, error) {
 	for _, f := range flows {
 		client, server := names[f.Orig.Src.Addr()], names[f.Reply.Src.Addr()]
 		open := f.Protocol == unix.IPPROTO_UDP || f.State == conntrack.Established
-		if !open || !f.SNAT() || f.Orig.Src.Addr() == f.Reply.Dst.Addr() || client == server {
+		translated := keepsClient(f) || f.SNAT() && f.Orig.Src.Addr() != f.Reply.Dst.Addr()
+		if !open || !translated || client == server {
 			continue
 		}
 		p, peer := pods[client], f.Orig.Dst

@@ -127,7 +127,7 @@ func (c *Carrier) tidyTarget(p state.Pod, change func(conntrack.Table, conntrack
 		err = c.forgetStrays(t, flows)
 	}
 	for _, f := range flows {
-		if err == nil && t.masqueraded(f) {
+		if err == nil && t.anchoredHere(f) {
 			err = change(c.Table, mirror(f))
 		}
 	}

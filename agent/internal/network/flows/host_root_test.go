@@ -203,6 +203,34 @@ func TestAnOutgoingConnectionKeepsItsNode(t *testing.T) {
 	}
 }
 
+// The client enters at ams, while the pod is there and while it is not.
+func TestAClientThatKeepsItsAddressOutlivesMoves(t *testing.T) {
+	for overlay, ethernet := range map[string]bool{"vxlan": false, "routed": true} {
+		t.Run(overlay, func(t *testing.T) {
+			const entry = "10.77.1.1:30080"
+			h := newHosts(t, ethernet)
+			p, clients := h.pods["server"], map[string]socket{}
+			h.nodes["ams"].run("nft add rule ip services in udp dport 30080 ct mark set %d dnat to %s", conntrack.KeptClient, p.address())
+			for i, step := range []struct {
+				to     string
+				commit bool
+			}{{"fra", false}, {"fra", true}, {"nyc", true}, {"ams", false}, {"ams", true}, {"nyc", true}} {
+				address := fmt.Sprint(public, ":", 90+i)
+				clients[address] = h.wan.bind(address)
+				clients[address].ask(entry, p.socket, address)
+				h.move(p, step.to, step.commit, func() { clients[address].send(entry); p.expect(address) })
+				for address, client := range clients { // the older ones were silent during the move
+					p.ask(address, client, entry)
+				}
+			}
+			anchored, err := h.nodes["ams"].conns.Anchored()
+			require.NoError(t, err)
+			require.Len(t, anchored, 1)
+			require.EqualValues(t, len(clients), anchored[0].Incoming)
+		})
+	}
+}
+
 func TestAServiceConnectionOutlivesMovesOfBothEnds(t *testing.T) {
 	h := newHosts(t, false)
 	client, server := h.pods["client"], h.pods["server"]

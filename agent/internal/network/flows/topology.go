@@ -112,12 +112,20 @@ func (t topology) masqueraded(f conntrack.Flow) bool {
 	return t.egress && t.isPod(f.Orig.Src) && f.Orig.Src.Addr().Is4() && f.Orig.Src.Addr() != f.Reply.Dst.Addr() && f.SNAT() && !t.portable(f)
 }
 
+// anchoredHere reports whether f needs this node's NAT, although the pod's packets are not addressed to this node.
+func (t topology) anchoredHere(f conntrack.Flow) bool {
+	return t.masqueraded(f) || t.host && keepsClient(f)
+}
+
+// keepsClient reports whether this node leads an outside client to a pod, which sees the client's own address.
+func keepsClient(f conntrack.Flow) bool { return f.Mark == conntrack.KeptClient && f.DNAT() }
+
 // foreign reports whether another program translates a host pod's flow, in a way that no move can keep.
 func (t topology) foreign(f conntrack.Flow) bool {
 	if t.isPod(f.Orig.Src) {
 		return f.NAT() && !t.portable(f) && !t.masqueraded(f)
 	}
-	return f.NAT() && !within(t.routed, f.Reply.Dst.Addr())
+	return f.NAT() && !within(t.routed, f.Reply.Dst.Addr()) && !keepsClient(f)
 }
 
 // carried returns the entries that the pod's next node needs. It omits plain ones beyond maxFlows, which packets can create again.
@@ -157,7 +165,7 @@ func (t topology) carry(f conntrack.Flow) (_ conntrack.Flow, needed bool) {
 	opened, peer := sent == f.Orig, sent.Dst.Addr()
 	switch _, anchored := t.anchors[f.Mark]; {
 	case anchored && !f.NAT():
-	case t.masqueraded(f):
+	case t.anchoredHere(f):
 		f.Mark = t.self
 	case open && t.direct(f) && !t.oldTarget: // its entry keeps a connection through a Service from taking the same ports
 		f.Mark = 0

@@ -19,11 +19,17 @@ const elementsPerMessage = 512
 
 // kernel writes plans. After the first it changes only the elements that differ, so other Services are never disturbed.
 type kernel struct {
-	netns    int
-	plan     Plan
-	stamp    nft.Stamp
-	elements map[element]bool // nil if the table's content is not known
-	pickers  map[picker]bool
+	netns   int
+	plan    Plan
+	stamp   nft.Stamp
+	content // zero if it is not known
+}
+
+// content is the part of the table that changes with Services.
+type content struct {
+	elements   map[element]bool
+	pickers    map[picker]backends
+	clientSets map[string]bool
 }
 
 // An element belongs to a set or map. Its key and value are in the kernel's encoding.
@@ -34,7 +40,7 @@ func (k *kernel) intact(Plan) bool { return k.stamp.Matches(k.netns, Table) }
 func (k *kernel) apply(_ context.Context, p Plan) (err error) {
 	edited := k.elements != nil && len(p.frontends) > 0 && reflect.DeepEqual(k.plan.layout, p.layout) && k.intact(p) && k.write(p) == nil
 	if !edited {
-		k.elements, k.pickers, k.stamp = nil, nil, ""
+		k.content, k.stamp = content{}, ""
 		if len(p.frontends) == 0 {
 			err = nft.Remove(k.netns, Table)
 		} else {
@@ -55,46 +61,48 @@ func (k *kernel) apply(_ context.Context, p Plan) (err error) {
 
 // write brings the table to p in one transaction.
 func (k *kernel) write(p Plan) error {
-	begin := nft.Edit
-	if k.elements == nil {
-		begin = nft.Replace
-	}
-	change, err := begin(k.netns, Table)
+	change, err := nft.Edit(k.netns, Table)
 	if err != nil {
 		return err
 	}
-	r := newRuleset(change)
-	if k.elements == nil {
+	r, has, want := newRuleset(change), k.content, p.encode()
+	if has.elements == nil {
+		has.clientSets = r.emptyExcept(want.clientSets)
 		if err := r.addFixed(p.layout); err != nil {
 			return err
 		}
 	}
-	elements, pickers := p.encode()
-	for pick := range pickers {
-		if !k.pickers[pick] {
-			r.addPicker(pick)
+	for name := range without(want.clientSets, has.clientSets) {
+		if err := r.Conn.AddSet(r.clientSet(name), nil); err != nil {
+			return err
 		}
 	}
-	if err := r.send(r.Conn.SetDeleteElements, without(k.elements, elements)); err != nil {
+	for pick, b := range without(want.pickers, has.pickers) {
+		r.addPicker(pick, b)
+	}
+	if err := r.send(r.Conn.SetDeleteElements, without(has.elements, want.elements)); err != nil {
 		return err
 	}
-	if err := r.send(r.Conn.SetAddElements, without(elements, k.elements)); err != nil {
+	if err := r.send(r.Conn.SetAddElements, without(want.elements, has.elements)); err != nil {
 		return err
 	}
-	for pick := range without(k.pickers, pickers) {
+	for pick := range without(has.pickers, want.pickers) {
 		r.Conn.DelChain(&nftables.Chain{Table: r.Table, Name: pick.name()})
+	}
+	for name := range without(has.clientSets, want.clientSets) {
+		r.Conn.DelSet(r.clientSet(name))
 	}
 	stamp := r.Stamp()
 	if err := r.Conn.Flush(); err != nil {
 		return err
 	}
-	k.elements, k.pickers, k.stamp = elements, pickers, stamp
+	k.content, k.stamp = want, stamp
 	return nil
 }
 
-func without[K comparable](all, others map[K]bool) map[K]bool {
+func without[K comparable, V any](all, others map[K]V) map[K]V {
 	all = maps.Clone(all)
-	maps.DeleteFunc(all, func(key K, _ bool) bool { return others[key] })
+	maps.DeleteFunc(all, func(key K, _ V) bool { _, found := others[key]; return found })
 	return all
 }
 
@@ -117,23 +125,29 @@ func (r ruleset) send(operation func(*nftables.Set, []nftables.SetElement) error
 	return nil
 }
 
-func (p Plan) encode() (map[element]bool, map[picker]bool) {
-	elements, pickers := map[element]bool{}, map[picker]bool{}
+func (p Plan) encode() content {
+	c := content{map[element]bool{}, map[picker]backends{}, map[string]bool{}}
 	for _, node := range p.nodes {
-		elements[element{set: nodeSet, key: concat(node.AsSlice())}] = true
+		c.elements[element{set: nodeSet, key: concat(node.AsSlice())}] = true
 	}
 	for f, b := range p.frontends {
-		pick := picker{uint32(len(b.preferred)), f.addr.IsUnspecified(), b.byClient}
-		pickers[pick] = true
+		pick, set := pickerOf(f, b), frontendMap
+		if c.pickers[pick] = b; f.outside {
+			set = outsideMap
+		}
 		key := concat(f.addr.AsSlice(), []byte{f.protocol}, binary.BigEndian.AppendUint16(nil, f.port))
-		elements[element{set: frontendMap, key: key, chain: pick.name()}] = true
+		c.elements[element{set: set, key: key, chain: pick.name()}] = true
 		for i, to := range b.preferred {
-			addr, port := to.Addr().AsSlice(), binary.BigEndian.AppendUint16(nil, to.Port())
-			elements[element{set: endpointMap, key: key + concat(binary.NativeEndian.AppendUint32(nil, uint32(i))), value: concat(addr, port)}] = true
-			elements[element{set: hairpinSet, key: concat(addr, addr)}] = true
+			c.elements[element{set: endpointMap, key: key + concat(pick.index(i)), value: concat(to.Addr().AsSlice(), binary.BigEndian.AppendUint16(nil, to.Port()))}] = true
+		}
+		for _, to := range slices.Concat(b.preferred, b.remembering()) {
+			c.elements[element{set: hairpinSet, key: concat(to.Addr().AsSlice(), to.Addr().AsSlice())}] = true
+		}
+		for _, to := range b.remembering() {
+			c.clientSets[b.affinity.setOf(to)] = true
 		}
 	}
-	return elements, pickers
+	return c
 }
 
 // concat pads each field to a register of four bytes.

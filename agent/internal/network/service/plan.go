@@ -85,19 +85,40 @@ func (p *planner) add(all map[frontend]backends, s catalog.Service, port catalog
 	if len(usable) == 0 { // perhaps only the agents are gone
 		usable = filter(port.Endpoints, hasIPv4)
 	}
-	b := backends{targets(usable), targets(p.nearest(usable, s.Spec.TrafficDistribution)), s.Spec.SessionAffinity == corev1.ServiceAffinityClientIP}
-	if len(s.Spec.LoadBalancerSourceRanges) == 0 { // refused by apply, but older agents stored it: such a Service stays closed
-		if port.NodePort != 0 {
-			all[frontend{netip.IPv4Unspecified(), protocol, port.NodePort}] = b
-		}
-		if s.LoadBalancerIP.IsValid() {
-			all[frontend{s.LoadBalancerIP, protocol, port.Port}] = b
-		}
+	clusterIP := frontend{addr: s.ClusterIP, protocol: protocol, port: port.Port}
+	anywhere := backends{
+		usable: targets(usable), preferred: targets(p.nearest(usable, s.Spec.TrafficDistribution)), byClient: s.Spec.SessionAffinity == corev1.ServiceAffinityClientIP,
 	}
+	if anywhere.byClient && p.level >= state.LevelWorkloads {
+		anywhere.affinity = affinity{port: clusterIP, timeout: affinityTimeout(s.Spec.SessionAffinityConfig)}
+	}
+	onlyHere := anywhere
+	onlyHere.preferred, onlyHere.affinity.strict = targets(local), true
+
+	all[clusterIP] = anywhere
 	if policy := s.Spec.InternalTrafficPolicy; policy != nil && *policy == corev1.ServiceInternalTrafficPolicyLocal {
-		b.preferred = targets(local)
+		all[clusterIP] = onlyHere
 	}
-	all[frontend{s.ClusterIP, protocol, port.Port}] = b
+	if len(s.Spec.LoadBalancerSourceRanges) > 0 { // refused by apply, but older agents stored it: such a Service stays closed
+		return
+	}
+	publish := func(addr netip.Addr, port uint16, ifLocal backends) {
+		all[frontend{addr: addr, protocol: protocol, port: port}] = anywhere
+		if s.Spec.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal && p.level >= state.LevelWorkloads {
+			all[frontend{addr: addr, protocol: protocol, port: port, outside: true}] = ifLocal
+		}
+	}
+	if port.NodePort != 0 {
+		publish(netip.IPv4Unspecified(), port.NodePort, onlyHere)
+	}
+	if s.LoadBalancerIP.IsValid() {
+		// A node without a pod forwards. If it withdrew the address instead, a move would take connections away from their NAT.
+		hereFirst := anywhere
+		if here := filter(usable, p.isLocal); len(here) > 0 {
+			hereFirst.preferred = targets(here)
+		}
+		publish(s.LoadBalancerIP, port.Port, hereFirst)
+	}
 }
 
 // serving returns the ready endpoints that match, or else the terminating ones, as kube-proxy does.

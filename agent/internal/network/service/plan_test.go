@@ -89,7 +89,7 @@ func TestWhichEndpointsGetNewConnections(t *testing.T) {
 	p := &planner{Config: m.config("ams", 0)}
 	names := map[netip.Addr]string{m.pod("f", "fra"): "f", m.pod("n", "nyc"): "n"}
 	chosen := func() (all string) {
-		for _, to := range p.plan(m.View()).frontends[frontend{netip.MustParseAddr("10.87.0.10"), unix.IPPROTO_TCP, 80}].preferred {
+		for _, to := range p.plan(m.View()).frontends[frontend{netip.MustParseAddr("10.87.0.10"), unix.IPPROTO_TCP, 80, false}].preferred {
 			all += names[to.Addr()]
 		}
 		return all

@@ -1,6 +1,7 @@
 package service
 
 import (
+	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
 	"net/netip"
@@ -10,12 +11,14 @@ import (
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 
+	"github.com/drover-mesh/drover/agent/internal/sys/conntrack"
 	"github.com/drover-mesh/drover/agent/internal/sys/nft"
 	"github.com/drover-mesh/drover/agent/route"
 )
 
 const (
 	frontendMap = "frontends" // address . protocol . port : goto PICKER
+	outsideMap  = "outside"   // the same, for clients that keep their address
 	endpointMap = "endpoints" // address . protocol . port . index : address . port
 	hairpinSet  = "hairpins"  // address . address, for each endpoint
 	nodeSet     = "nodes"
@@ -44,6 +47,7 @@ func newRuleset(c nft.Change) ruleset {
 	addr, protocol, port, join := nftables.TypeIPAddr, nftables.TypeInetProto, nftables.TypeInetService, nftables.MustConcatSetType
 	return ruleset{c, []*nftables.Set{
 		{Table: c.Table, Name: frontendMap, KeyType: join(addr, protocol, port), IsMap: true, DataType: nftables.TypeVerdict},
+		{Table: c.Table, Name: outsideMap, KeyType: join(addr, protocol, port), IsMap: true, DataType: nftables.TypeVerdict},
 		{Table: c.Table, Name: endpointMap, KeyType: join(addr, protocol, port, nftables.TypeClassID), IsMap: true, DataType: join(addr, port)},
 		{Table: c.Table, Name: hairpinSet, KeyType: join(addr, addr)},
 		{Table: c.Table, Name: nodeSet, KeyType: addr},
@@ -75,11 +79,19 @@ func (r ruleset) addFixed(l layout) error {
 //	chain addresses { ip daddr . meta l4proto . th dport vmap @frontends; reject }
 //	chain nodeports { 0.0.0.0 . meta l4proto . th dport vmap @frontends }
 //
+// The last two first look in @outside, if ip saddr != PODS ip saddr != @nodes fib saddr type != local.
+//
 // A pod's own node translates for other nodes' ports too, so the endpoint and its policy see the pod's address. The socket rule
 // leaves a port to a program of the host that listens on it.
 func (r ruleset) addDNAT(l layout) {
 	ip := nft.HeaderOf(l.self)
 	addresses, nodePorts := r.regularChain("addresses"), r.regularChain("nodeports")
+	outside := slices.Concat(ip.Family(), ip.Source(expr.CmpOpNeq, l.pods), loadAddr(sourceAddr, reg), []expr.Any{
+		&expr.Lookup{SourceRegister: reg, SetName: nodeSet, Invert: true}, &expr.Fib{Register: reg, FlagSADDR: true, ResultADDRTYPE: true},
+		&expr.Cmp{Op: expr.CmpOpNeq, Register: reg, Data: binary.NativeEndian.AppendUint32(nil, unix.RTN_LOCAL)},
+	})
+	r.Rule(addresses, outside, frontendKey(false), mapTo(outsideMap, unix.NFT_REG_VERDICT))
+	r.Rule(nodePorts, outside, frontendKey(true), mapTo(outsideMap, unix.NFT_REG_VERDICT))
 	r.Rule(addresses, ip.Family(), frontendKey(false), mapTo(frontendMap, unix.NFT_REG_VERDICT))
 	r.reject(addresses)
 	r.Rule(nodePorts, ip.Family(), frontendKey(true), mapTo(frontendMap, unix.NFT_REG_VERDICT))
@@ -136,10 +148,32 @@ func (r ruleset) addFilter(l layout) {
 	}
 }
 
-// A picker is a chain that selects an endpoint. All frontends with the same number of endpoints share one.
+// A picker is a chain that selects an endpoint. All frontends with the same number of endpoints share one, unless they have
+// an affinity.
 type picker struct {
-	endpoints          uint32
-	nodePort, byClient bool
+	endpoints                   uint32
+	nodePort, byClient, outside bool
+	affinity                    string // a digest of what its rules for that depend on
+}
+
+func pickerOf(f frontend, b backends) picker {
+	p := picker{endpoints: uint32(len(b.preferred)), nodePort: f.addr.IsUnspecified(), byClient: b.byClient, outside: f.outside}
+	if all := b.remembering(); len(all) > 0 {
+		p.affinity = fmt.Sprintf("-%.12x", sha256.Sum256(fmt.Append(nil, b.affinity.setOf(all[0]), b.affinity.timeout, all, b.preferred)))
+	}
+	return p
+}
+
+// firstIndex keeps the endpoints of a frontend for outside clients apart from those of its twin.
+func (p picker) firstIndex() uint32 {
+	if p.outside {
+		return 1 << 24
+	}
+	return 0
+}
+
+func (p picker) index(i int) []byte {
+	return binary.NativeEndian.AppendUint32(nil, p.firstIndex()+uint32(i))
 }
 
 func (p picker) name() string {
@@ -150,7 +184,10 @@ func (p picker) name() string {
 	if p.byClient {
 		name += "-by-client"
 	}
-	return name
+	if p.outside {
+		name += "-outside"
+	}
+	return name + p.affinity
 }
 
 // addPicker adds a chain that rejects, or one with these rules:
@@ -163,7 +200,7 @@ func (p picker) name() string {
 // The packet mark would affect the host's policy routing.
 //
 // The lookup misses only if an update has removed the endpoint since the packet entered the table. The client then retransmits.
-func (r ruleset) addPicker(p picker) {
+func (r ruleset) addPicker(p picker, b backends) {
 	chain := r.regularChain(p.name())
 	if p.endpoints == 0 {
 		r.reject(chain)
@@ -174,9 +211,15 @@ func (r ruleset) addPicker(p picker) {
 		client = append(client, loadPort(sourcePort, reg+1))
 	}
 	r.Rule(chain, ipv4, client, []expr.Any{
-		&expr.Hash{Type: expr.HashTypeJenkins, SourceRegister: reg, Length: 4 * uint32(len(client)), Seed: hashSeed, Modulus: p.endpoints, DestRegister: reg},
+		&expr.Hash{Type: expr.HashTypeJenkins, SourceRegister: reg, Length: 4 * uint32(len(client)), Seed: hashSeed, Modulus: p.endpoints, Offset: p.firstIndex(), DestRegister: reg},
 		&expr.Meta{Key: expr.MetaKeyPRIORITY, SourceRegister: true, Register: reg},
 	})
+	if p.outside { // package route does the rest
+		r.Rule(chain, nft.SetMark(conntrack.KeptClient))
+	}
+	if p.affinity != "" {
+		r.addAffinity(chain, p, b)
+	}
 	r.Rule(chain, ipv4, frontendKey(p.nodePort), []expr.Any{&expr.Meta{Key: expr.MetaKeyPRIORITY, Register: reg + 3}}, mapTo(endpointMap, reg),
 		[]expr.Any{&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: reg, RegProtoMin: reg + 1}})
 	r.Rule(chain, nft.Drop())

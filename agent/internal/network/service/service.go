@@ -66,10 +66,12 @@ type frontend struct {
 	addr     netip.Addr
 	protocol uint8
 	port     uint16
+	outside  bool // only for clients that are neither pods nor nodes, and before its twin for all; the pod sees their address
 }
 
 type backends struct {
-	usable    []netip.AddrPort // keep their UDP flows
+	usable    []netip.AddrPort // keep their UDP flows and their remembered clients
 	preferred []netip.AddrPort // get new connections
 	byClient  bool             // the client's address alone selects one
+	affinity  affinity         // zero unless clients are remembered
 }

@@ -164,17 +164,13 @@ func TestAnOldTableFromASavedRulesetIsReplaced(t *testing.T) {
 // Operators save their firewall with nft list ruleset. One rule that nft can't read back would leave the host without any.
 func TestASavedRulesetLoads(t *testing.T) {
 	n := newNetwork(t)
-	n.service("web", web)
+	n.service("web", web+", externalTrafficPolicy: Local")
 	n.service("sticky", "sessionAffinity: ClientIP, ports: [{port: 80}, {port: 81, targetPort: absent}]")
 	n.run("one", "ams", true)
 	n.run("two", "fra", true)
-	var out []byte
-	err := n.hosts["ams"].do(func() (err error) {
-		out, err = exec.Command("sh", "-ec", `saved=$(nft list ruleset); nft flush ruleset; echo "$saved" | nft -f -`).CombinedOutput()
-		return err
-	})
-	require.NoError(t, err, "%s", out)
-	require.Regexp(t, "^(one|two) ", n.outside.connect("tcp", "192.0.2.1:30080")())
+	n.hosts["ams"].reload()
+	require.Regexp(t, "^(one|two) ", n.outside.connect("tcp", clusterIP)())
+	require.Equal(t, "one 192.0.2.9", n.outside.connect("tcp", "192.0.2.1:30080")())
 }
 
 // The client's packets pass its node twice: on their way to the old owner, and diverted back.

@@ -58,7 +58,7 @@ func (s staleFlows) MatchConntrackFlow(flow *netlink.ConntrackFlow) bool {
 	if flow.Forward.Protocol != unix.IPPROTO_UDP {
 		return false
 	}
-	f := frontend{addrOf(flow.Forward.DstIP), unix.IPPROTO_UDP, flow.Forward.DstPort}
+	f := frontend{addr: addrOf(flow.Forward.DstIP), protocol: unix.IPPROTO_UDP, port: flow.Forward.DstPort}
 	to := netip.AddrPortFrom(addrOf(flow.Reverse.SrcIP), flow.Reverse.SrcPort)
 	if slices.Contains(s.local, f.addr) || to.Addr() != f.addr && slices.Contains(s.now.nodes, f.addr) {
 		f.addr = netip.IPv4Unspecified()

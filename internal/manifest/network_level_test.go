@@ -1,0 +1,30 @@
+package manifest
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/drover-mesh/drover/state"
+)
+
+func TestServiceFieldsAreKeptOrCauseANotice(t *testing.T) {
+	for field, kept := range map[string][2]bool{ // below the level, and at it
+		"externalTrafficPolicy: Cluster":                          {true, true},
+		"externalTrafficPolicy: Local":                            {false, true},
+		"externalTrafficPolicy: local":                            {false, false},
+		"sessionAffinityConfig: {clientIP: {timeoutSeconds: -1}}": {false, true},
+		"healthCheckNodePort: 30000":                              {false, false},
+	} {
+		for i, level := range []state.FeatureLevel{state.LevelCopies, state.LevelWorkloads} {
+			text := "apiVersion: v1\nkind: Service\nmetadata: {name: a}\nspec: {ports: [{port: 80}], " + field + "}"
+			set, err := ParseAt([]File{{Name: "in.yaml", Data: []byte(text)}}, "", level)
+			require.NoError(t, err)
+			name, _, _ := strings.Cut(field, ":")
+			assert.Equal(t, kept[i], strings.Contains(string(set.Objects[0].JSON), name), "%s at %d", field, level)
+			assert.Equal(t, kept[i], len(set.Notices) == 0, "%s at %d", field, level)
+		}
+	}
+}
