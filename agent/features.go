@@ -15,6 +15,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/network"
 	"github.com/drover-mesh/drover/agent/internal/pipeline"
 	"github.com/drover-mesh/drover/agent/internal/placement"
+	"github.com/drover-mesh/drover/agent/internal/podconfig"
 	"github.com/drover-mesh/drover/agent/internal/pods"
 	"github.com/drover-mesh/drover/agent/internal/server"
 	"github.com/drover-mesh/drover/agent/internal/telemetry"
@@ -86,6 +87,10 @@ func (a *agent) gated(uid string) bool {
 
 func (a *agent) usesClusterDNS(uid string) bool {
 	return a.features.Pods.Supervisor.UsesClusterDNS(uid)
+}
+
+func (a *agent) serviceVariables(namespace string) map[string]string {
+	return podconfig.ServiceVariables(a.features.Mesh.LastKnown.View(), namespace)
 }
 
 func (a *agent) preStop(ctx context.Context, s pod.Spec, container string, hook *pod.Hook) {

@@ -87,6 +87,7 @@ func (a *agent) openPlain() (err error) {
 	}
 	a.runtime.OnPreStop(a.preStop)
 	a.runtime.UseClusterDNS(a.usesClusterDNS)
+	a.runtime.UseServices(a.serviceVariables)
 	a.hostPods = host.New(a.node, a.runtime, a.stores.Layers, a.log)
 	a.driver = a.hostPods
 	return nil

@@ -26,7 +26,7 @@ func (r *Runtime) bundle(s Spec, c Container, restored bool) (*specs.Spec, error
 	}
 	security := s.Manifest.security(containerSpec)
 	env, values := s.environment(containerSpec, c.Image)
-	args, err := arguments(containerSpec, c.Image, values)
+	args, err := s.arguments(containerSpec, c.Image, values)
 	if err != nil {
 		return nil, err
 	}

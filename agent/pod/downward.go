@@ -128,7 +128,7 @@ func divide(q, by resource.Quantity) int64 {
 func ceil(a, b int64) int64 { return (a + b - 1) / b }
 
 func (e *ManifestError) validateEnv(at string, m *Manifest, c *corev1.Container, v *corev1.EnvVar) {
-	e.check(at+".name", validation.IsEnvVarName(v.Name))
+	e.check(at+".name", validation.IsRelaxedEnvVarName(v.Name))
 	from := v.ValueFrom
 	if from == nil {
 		return

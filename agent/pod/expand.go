@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"maps"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -15,11 +17,11 @@ const defaultPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bi
 
 // arguments returns a container's command line. The manifest's command replaces the image's entrypoint, and its args
 // replace the image's Cmd. The image's Cmd is used only with the image's entrypoint.
-func arguments(c *corev1.Container, image ImageConfig, values map[string]string) ([]string, error) {
+func (s Spec) arguments(c *corev1.Container, image ImageConfig, values map[string]string) ([]string, error) {
 	var args []string
 	for _, words := range [][]string{c.Command, c.Args} {
 		for _, word := range words {
-			args = append(args, expand(word, values))
+			args = append(args, s.expand(word, values))
 		}
 	}
 	if len(c.Command) == 0 {
@@ -34,21 +36,25 @@ func arguments(c *corev1.Container, image ImageConfig, values map[string]string)
 	return args, nil
 }
 
-// environment returns a container's environment: the image's, overridden by the manifest's. Only the manifest's values
-// can be referenced with $(NAME).
+// environment returns a container's environment: the image's, overridden by those of Services and then by the manifest's. Only
+// the last two can be referenced with $(NAME).
 func (s Spec) environment(c *corev1.Container, image ImageConfig) (list []string, values map[string]string) {
 	values = map[string]string{}
-	var env variables
+	env := variables{index: map[string]int{}}
 	env.set("PATH", defaultPath)
 	for _, v := range image.Env {
 		name, value, _ := strings.Cut(v, "=")
 		env.set(name, value)
 	}
 	env.set("HOSTNAME", s.Hostname)
+	for _, name := range slices.Sorted(maps.Keys(s.services)) {
+		values[name] = s.services[name]
+		env.set(name, values[name])
+	}
 	for name, value := range s.variables(c, values) {
 		env.set(name, value)
 	}
-	return env, values
+	return env.list, values
 }
 
 // variables yields the manifest's variables in order, those of envFrom first, and records them in values.
@@ -77,7 +83,7 @@ func (s Spec) variables(c *corev1.Container, values map[string]string) iter.Seq2
 func (s Spec) valueOf(c *corev1.Container, v corev1.EnvVar, earlier map[string]string) (string, bool) {
 	switch {
 	case v.ValueFrom == nil:
-		return expand(v.Value, earlier), true
+		return s.expand(v.Value, earlier), true
 	case isKeyRef(v.ValueFrom):
 		return s.known().Value(v.ValueFrom)
 	}
@@ -117,33 +123,33 @@ func (s Spec) checkEnvironment(c *corev1.Container) error {
 
 // expandLiterals expands a probe's command as the kubelet does: with the values that the manifest spells out. A variable
 // that has a valueFrom is empty (ExpandContainerCommandOnlyStatic in kubernetes/kubernetes).
-func expandLiterals(command []string, env []corev1.EnvVar) (expanded []string) {
+func (s Spec) expandLiterals(command []string, env []corev1.EnvVar) (expanded []string) {
 	values := map[string]string{}
 	for _, v := range env {
 		values[v.Name] = v.Value
 	}
 	for _, word := range command {
-		expanded = append(expanded, expand(word, values))
+		expanded = append(expanded, s.expand(word, values))
 	}
 	return expanded
 }
 
 // variables is a list of NAME=value, in the order in which the names were first set.
-type variables []string
+type variables struct {
+	list  []string
+	index map[string]int
+}
 
 func (v *variables) set(name, value string) {
-	for i, old := range *v {
-		if strings.HasPrefix(old, name+"=") {
-			(*v)[i] = name + "=" + value
-			return
-		}
+	if _, ok := v.index[name]; !ok {
+		v.index[name], v.list = len(v.list), append(v.list, "")
 	}
-	*v = append(*v, name+"="+value)
+	v.list[v.index[name]] = name + "=" + value
 }
 
 // expand replaces $(NAME) with its value and $$ with $. It leaves an unknown reference unchanged. See
 // https://kubernetes.io/docs/tasks/inject-data-application/define-interdependent-environment-variables/
-func expand(text string, values map[string]string) string {
+func (s Spec) expand(text string, values map[string]string) string {
 	var out strings.Builder
 	for {
 		before, rest, ok := strings.Cut(text, "$")
@@ -158,7 +164,10 @@ func expand(text string, values map[string]string) string {
 		}
 		name, after, closed := strings.Cut(strings.TrimPrefix(rest, "("), ")")
 		value, known := values[name]
-		if strings.HasPrefix(rest, "(") && closed && known {
+		if strings.HasPrefix(rest, "(") && closed && (known || s.KubeletEnv) { // older pods expand the inside of an unknown reference
+			if !known {
+				value = "$(" + name + ")"
+			}
 			out.WriteString(value)
 			text = after
 			continue

@@ -26,7 +26,7 @@ func TestCommandOfManifestAndImage(t *testing.T) {
 		m := parse(t, "apiVersion: v1\nkind: Pod\nmetadata: {name: a}\nspec:\n  containers:\n  - name: c\n    image: i\n    env: [{name: A, value: '1'}]\n"+test.container)
 		c := m.container("c")
 		_, values := Spec{Manifest: m}.environment(c, test.image)
-		args, err := arguments(c, test.image, values)
+		args, err := Spec{}.arguments(c, test.image, values)
 		require.Equal(t, test.want, args)
 		if test.want == nil {
 			require.ErrorContains(t, err, "its image has no entrypoint or command: set a command")
@@ -42,7 +42,7 @@ func TestEnvironmentOfManifestAndImage(t *testing.T) {
 	require.Equal(t, []string{
 		"PATH=/opt/bin", "LANG=C", "BASE=637", "EMPTY=", "HOSTNAME=my-redis", "PORT=6379", "POD=my.redis", "APP=redis", "LIMIT=64", "CPUS=1",
 	}, env)
-	args, err := arguments(m.container("redis"), ImageConfig{}, values)
+	args, err := s.arguments(m.container("redis"), ImageConfig{}, values)
 	require.NoError(t, err)
 	require.Equal(t, []string{"sh", "-c", "exec redis-server --port 6379 $(NONE) $(PORT)"}, args)
 
@@ -72,4 +72,35 @@ func TestVariablesFromThePodItself(t *testing.T) {
 	m := parse(t, text)
 	env, _ := Spec{UID: "u1", Manifest: m, Address: netip.MustParseAddr("10.88.0.2"), Address6: netip.MustParseAddr("fd00:10:88::a58:2")}.environment(m.container("redis"), ImageConfig{})
 	require.Equal(t, want, env)
+}
+
+func TestReferencesExpandAsInTheKubelet(t *testing.T) {
+	values := map[string]string{"A": "1", "B": "$(A)", "a:b": "2"}
+	for text, want := range map[string][2]string{ // in a new pod, and in an older one
+		"$(A)$(B)$(a:b)":    {"1$(A)2", "1$(A)2"},
+		"$$(A) $$$(A) $A $": {"$(A) $1 $A $", "$(A) $1 $A $"},
+		"$() $(A $$":        {"$() $(A $", "$() $(A $"},
+		"$(ps $$) $(A)":     {"$(ps $$) 1", "$(ps $) 1"},
+		"$(echo $(A)) $(A)": {"$(echo $(A)) 1", "$(echo 1) 1"},
+	} {
+		require.Equal(t, want, [2]string{Spec{KubeletEnv: true}.expand(text, values), Spec{}.expand(text, values)})
+	}
+}
+
+func TestWhichPodsGetTheVariablesOfServices(t *testing.T) {
+	var r Runtime
+	r.UseServices(func(namespace string) map[string]string {
+		return map[string]string{"DB_PORT": "tcp", "DB_SERVICE_HOST": namespace}
+	})
+	environment := func(spec string, isNew bool) []string {
+		m := parse(t, with(spec, "    env: [{name: DB_PORT, value: my-$(DB_PORT)}]\n"))
+		env, _ := r.withServices(Spec{Manifest: m, KubeletEnv: isNew}).environment(m.container("redis"), ImageConfig{Env: []string{"DB_SERVICE_HOST=image"}})
+		return env[1:]
+	}
+	linked, plain := []string{"DB_SERVICE_HOST=default", "HOSTNAME=", "DB_PORT=my-tcp"}, []string{"DB_SERVICE_HOST=image", "HOSTNAME=", "DB_PORT=my-$(DB_PORT)"}
+	require.Equal(t, linked, environment("", true))
+	require.Equal(t, linked, environment("  enableServiceLinks: true\n", true))
+	require.Equal(t, plain, environment("  enableServiceLinks: false\n", true))
+	require.Equal(t, plain, environment("", false))
+	require.False(t, parse(t, with("  enableServiceLinks: true\n", "")).NeedsRestart(parse(t, with("", ""))))
 }

@@ -96,9 +96,12 @@ func (r *Runtime) SetInputs(uid string, in podconfig.Inputs) error {
 	return writeJSON(r.pod(uid).currentInputs(), in) // last, so that an interrupted update is repeated
 }
 
-// pinInputs gives a container that is about to start the pod's current inputs.
+// pinInputs gives a container that is about to start the pod's current inputs and Services.
 func (r *Runtime) pinInputs(s Spec, c Container) error {
 	in, needed := r.Inputs(s.UID)
+	if !needed && s.linksServices() {
+		return r.writeBundle(s, c, true)
+	}
 	if !needed {
 		return nil
 	}
@@ -164,9 +167,10 @@ func (s Spec) subPath(c *corev1.Container, m corev1.VolumeMount) (string, error)
 	if m.SubPathExpr == "" {
 		return m.SubPath, nil
 	}
+	s.services = nil // a restore must find the same path, and they may have changed by then
 	_, values := s.environment(c, ImageConfig{})
 	maps.DeleteFunc(values, func(_, value string) bool { return value == "" })
-	expanded := expand(m.SubPathExpr, values)
+	expanded := s.expand(m.SubPathExpr, values)
 	if strings.Contains(expanded, "$(") || leavesDir(expanded) {
 		return "", fmt.Errorf("subPathExpr %q uses an empty or unknown variable, or leads out of the volume", m.SubPathExpr)
 	}

@@ -1,16 +1,18 @@
 package pod
 
 import (
+	"fmt"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/drover-mesh/drover/state"
 )
 
 // Requires returns the feature level from which every agent accepts the manifest, and the feature that needs it.
 func (m *Manifest) Requires() (level state.FeatureLevel, feature string) {
-	level, feature = AnnotationsRequire(m.pod.Annotations)
+	level, feature = TemplateRequires(m.pod.Annotations, &m.pod.Spec)
 	uses := func(what string, used bool) {
 		if used && feature == "" {
 			level, feature = state.LevelObjects, "a pod with "+what
@@ -38,6 +40,23 @@ func (m *Manifest) Requires() (level state.FeatureLevel, feature string) {
 		}
 	}
 	return level, feature
+}
+
+// TemplateRequires is like [Manifest.Requires], for a pod or template in a mesh that has [state.LevelObjects].
+func TemplateRequires(annotations map[string]string, spec *corev1.PodSpec) (level state.FeatureLevel, feature string) {
+	for _, c := range slices.Concat(spec.InitContainers, spec.Containers) {
+		var names []string
+		for _, v := range c.Env {
+			names = append(names, v.Name)
+		}
+		for _, from := range c.EnvFrom {
+			names = append(names, from.Prefix)
+		}
+		if i := slices.IndexFunc(names, func(name string) bool { return name != "" && len(validation.IsEnvVarName(name)) > 0 }); i >= 0 {
+			return state.LevelWorkloads, fmt.Sprintf("the variable name %.64q", names[i])
+		}
+	}
+	return AnnotationsRequire(annotations)
 }
 
 // AnnotationsRequire is like [Manifest.Requires], for the annotations of a pod or a template alone.

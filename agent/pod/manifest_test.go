@@ -195,7 +195,7 @@ func FuzzParseManifest(f *testing.F) {
 		for _, c := range m.Containers() {
 			containerSpec := m.container(c.Name)
 			_, values := s.environment(containerSpec, ImageConfig{})
-			_, err := arguments(containerSpec, ImageConfig{Cmd: []string{"x"}}, values)
+			_, err := Spec{}.arguments(containerSpec, ImageConfig{Cmd: []string{"x"}}, values)
 			require.NoError(t, err)
 			resources(containerSpec, true)
 			m.security(containerSpec)

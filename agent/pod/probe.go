@@ -58,22 +58,25 @@ type Probes struct {
 	PostStart *Hook  // runs once before all probes; a failure kills the container
 }
 
-// Probes returns the probes of a container in the manifest.
-func (m *Manifest) Probes(container string) Probes {
-	c := m.container(container)
+// Probes returns the probes of a container in the manifest. To run them, use [Spec.Probes].
+func (m *Manifest) Probes(container string) Probes { return Spec{Manifest: m}.Probes(container) }
+
+// Probes returns the probes of a container, with their commands expanded for this pod.
+func (s Spec) Probes(container string) Probes {
+	c := s.Manifest.container(container)
 	if c == nil {
 		return Probes{}
 	}
 	postStart, _ := hooks(c)
 	return Probes{
 		PostStart: postStart,
-		Startup:   newProbe(c.StartupProbe, c),
-		Liveness:  newProbe(c.LivenessProbe, c),
-		Readiness: newProbe(c.ReadinessProbe, c),
+		Startup:   s.newProbe(c.StartupProbe, c),
+		Liveness:  s.newProbe(c.LivenessProbe, c),
+		Readiness: s.newProbe(c.ReadinessProbe, c),
 	}
 }
 
-func newProbe(requested *corev1.Probe, c *corev1.Container) *Probe {
+func (s Spec) newProbe(requested *corev1.Probe, c *corev1.Container) *Probe {
 	if requested == nil {
 		return nil
 	}
@@ -90,7 +93,7 @@ func newProbe(requested *corev1.Probe, c *corev1.Container) *Probe {
 	}
 	switch {
 	case requested.Exec != nil:
-		p.Exec = expandLiterals(requested.Exec.Command, c.Env)
+		p.Exec = s.expandLiterals(requested.Exec.Command, c.Env)
 	case requested.TCPSocket != nil:
 		port, _ := portOf(requested.TCPSocket.Port, c.Ports)
 		p.TCP = &TCPProbe{Host: requested.TCPSocket.Host, Port: port}

@@ -58,7 +58,7 @@ func (s Spec) secretPaths(container string) []string {
 	})
 	s.inputs = &public
 	_, harmless := s.environment(c, ImageConfig{})
-	return slices.DeleteFunc(pathsOf(c, s.container(container).Image), func(path string) bool { return expand(path, all) == expand(path, harmless) })
+	return slices.DeleteFunc(pathsOf(c, s.container(container).Image), func(path string) bool { return s.expand(path, all) == s.expand(path, harmless) })
 }
 
 // pathsOf returns the paths in a container's manifest that can refer to variables.

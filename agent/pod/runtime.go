@@ -52,6 +52,7 @@ type Runtime struct {
 	priorities   priorities
 	preStop      PreStopFunc
 	clusterDNS   func(uid string) bool
+	services     func(namespace string) map[string]string
 	specs        jsonCache[Spec]
 	states       jsonCache[containerState]
 	inputs       jsonCache[podconfig.Inputs]
@@ -69,8 +70,10 @@ type Spec struct {
 	Hostname   string            // defaults to the manifest's
 	Containers []Container       // the manifest's containers, with their local details; init containers first
 	Volumes    map[string]string // disk volumes: name in the pod -> directory on this host
+	KubeletEnv bool              `json:",omitempty"` // see the field of state.Pod
 
 	inputs     *podconfig.Inputs // set only while variables or files are made from them
+	services   map[string]string // their variables; set only while a bundle is written
 	clusterDNS bool              // set only while the files in /etc are written
 }
 
@@ -194,7 +197,7 @@ func (r *Runtime) writeBundle(s Spec, c Container, limited bool) (err error) {
 		return err
 	}
 	if limited { // before a restore, the inputs have not arrived
-		if s, err = r.asStarted(s, c.Name); err != nil {
+		if s, err = r.asStarted(r.withServices(s), c.Name); err != nil {
 			return err
 		}
 	}

@@ -44,7 +44,7 @@ func (e *ManifestError) validateKeyRefs(at string, from *corev1.EnvVarSource) {
 func (e *ManifestError) validateEnvFrom(at string, from corev1.EnvFromSource) {
 	e.exactlyOne(at, "configMapRef and secretRef", from.ConfigMapRef != nil, from.SecretRef != nil)
 	if from.Prefix != "" {
-		e.check(at+".prefix", validation.IsEnvVarName(from.Prefix))
+		e.check(at+".prefix", validation.IsRelaxedEnvVarName(from.Prefix))
 	}
 	if r := from.ConfigMapRef; r != nil {
 		e.check(at+".configMapRef.name", validation.IsDNS1123Subdomain(r.Name))

@@ -28,3 +28,20 @@ func TestServiceFieldsAreKeptOrCauseANotice(t *testing.T) {
 		}
 	}
 }
+
+func TestRelaxedVariableNamesNeedALevel(t *testing.T) {
+	for env, want := range map[string]state.FeatureLevel{
+		`env: [{name: a.b-c}], envFrom: [{secretRef: {name: a}}]`: state.LevelBase,
+		`env: [{name: "Logging:Level"}]`:                          state.LevelWorkloads,
+		`envFrom: [{prefix: "1 ", secretRef: {name: a}}]`:         state.LevelWorkloads,
+	} {
+		spec := "spec: {restartPolicy: Never, containers: [{name: a, image: a, " + env + "}]}"
+		text := "apiVersion: v1\nkind: Pod\nmetadata: {name: a}\n" + spec + "\n---\napiVersion: batch/v1\nkind: Job\nmetadata: {name: b}\nspec: {template: {" + spec + "}}"
+		set, err := Parse([]File{{Name: "in.yaml", Data: []byte(text)}}, "")
+		require.NoError(t, err)
+		for _, o := range set.Objects {
+			level, _ := o.Requires()
+			assert.Equal(t, want, level, "%s with %s", o.Kind, env)
+		}
+	}
+}

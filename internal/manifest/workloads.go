@@ -22,22 +22,20 @@ import (
 // MaxReplicas limits the replicas of a workload, and the completions, parallelism and retries of a Job.
 const MaxReplicas = 10_000
 
-// Requires returns the feature level for the annotations of a Pod or of a workload's template, and the feature that needs it.
+// Requires returns the feature level for a Pod or a workload's template, and the feature that needs it.
 func (o Object) Requires() (level state.FeatureLevel, feature string) {
-	type annotated struct {
-		Metadata metav1.ObjectMeta `json:"metadata"`
-	}
 	var object struct {
-		annotated
-		Spec struct {
-			Template annotated `json:"template"`
+		Metadata metav1.ObjectMeta `json:"metadata"`
+		Spec     struct {
+			corev1.PodSpec
+			Template corev1.PodTemplateSpec `json:"template"`
 		} `json:"spec"`
 	}
 	_ = json.Unmarshal(o.JSON, &object) // Parse has encoded it
 	if o.Kind == "Pod" {
-		return pod.AnnotationsRequire(object.Metadata.Annotations)
+		return pod.TemplateRequires(object.Metadata.Annotations, &object.Spec.PodSpec)
 	}
-	return pod.AnnotationsRequire(object.Spec.Template.Metadata.Annotations)
+	return pod.TemplateRequires(object.Spec.Template.Annotations, &object.Spec.Template.Spec)
 }
 
 // pod checks a pod exactly as the node that runs it will.

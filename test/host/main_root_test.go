@@ -57,7 +57,7 @@ func runAll(m *testing.M) (code int, err error) {
 	}
 	labs := append([]string{
 		demoName, tourName, joinName, backupName, rotateName, tunnelName, egressName, strictName, rolesName, routedName, bgpName, tracedName, faultsName,
-		benchName, alarmName, lossyName, followName, shotName, shortName, longName, initName, rebootName, emptyName, powerName, absentName,
+		benchName, alarmName, lossyName, followName, shotName, shortName, longName, initName, rebootName, emptyName, powerName, absentName, localName,
 		leftName, updateName, offlineName, aloneName, quotaName, standbyName, sqliteName, exampleName,
 	}, meshNames...)
 	before, err := lab.Snapshot(labs...)
@@ -107,6 +107,7 @@ var (
 	meshNames   = []string{testlab.Name("1"), testlab.Name("2"), testlab.Name("3")}
 	egressName  = testlab.Name("egress")
 	strictName  = testlab.Name("strict")
+	localName   = testlab.Name("local")
 	lossyName   = testlab.Name("lossy")
 	alarmName   = testlab.Name("alarm")
 	rolesName   = testlab.Name("roles")

@@ -61,6 +61,7 @@ func TestANodeWorksWithoutTheMeshAfterAReboot(t *testing.T) {
 
 	ask("till", "^open sesame$")
 	ask("guest", "^failed: .*timeout")
+	m.awaitOutput(t, "fra", "STOCK_SERVICE_PORT=80", "pod", "exec", "till", "--", "cat", "/proc/1/environ")
 	for _, args := range [][]string{{"ls"}, {"logs", "till", "-c", "first"}, {"exec", "stock", "--", "sh", "-c", ">/sick"}} {
 		stdout, stderr, exit := m.drover(t, "fra", append([]string{"pod"}, args...)...)
 		require.Zero(t, exit, stderr)

@@ -184,7 +184,7 @@ func (d *decoder) field(at, name string, value any, owner reflect.Type, classify
 	}
 	if !classify || r.class == honoured || r.except != nil && slices.Contains(r.except, fmt.Sprint(value)) {
 		d.walk(at, value, t, classify)
-		return true
+		return r.usual == "" || r.usual != fmt.Sprint(value)
 	}
 	before := len(d.Problems)
 	d.walk(at, value, t, false)

@@ -1,12 +1,15 @@
 package schema
 
+import "github.com/drover-mesh/drover/state"
+
 func podRules() rules {
 	return rules{
 		"PodSpec": {
 			honour("containers initContainers volumes restartPolicy terminationGracePeriodSeconds securityContext imagePullSecrets " +
 				"hostname subdomain hostAliases dnsPolicy dnsConfig os nodeName nodeSelector affinity tolerations topologySpreadConstraints"),
 			ignore("serviceAccountName serviceAccount priorityClassName priority preemptionPolicy", noCluster),
-			ignore("automountServiceAccountToken enableServiceLinks", noCluster).unless("false"),
+			ignore("automountServiceAccountToken", noCluster).unless("false"),
+			honour("enableServiceLinks").byDefault("true").from(state.LevelWorkloads).unless("false"),
 			refuse("schedulerName", "drover places pods itself").unless("default-scheduler"),
 			refuse("runtimeClassName overhead", "all pods run under runc"),
 			refuse("setHostnameAsFQDN", "a pod's host name has no domain").unless("false"),

@@ -28,6 +28,7 @@ type rule struct {
 	why    string
 	except []string // values that are honoured whatever the class
 	notIn  string   // an honoured field is refused in paths that contain this
+	usual  string   // an honoured field with this value is dropped
 
 	since state.FeatureLevel // below it, an honoured field is ignored
 }
@@ -43,6 +44,12 @@ func (r rule) unless(values ...string) rule {
 
 func (r rule) outside(path, why string) rule {
 	r.notIn, r.why = path, why
+	return r
+}
+
+// byDefault drops a field that has its default value, as earlier releases did. Otherwise the same manifest would replace their pods.
+func (r rule) byDefault(value string) rule {
+	r.usual = value
 	return r
 }
 

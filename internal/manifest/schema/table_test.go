@@ -60,7 +60,7 @@ func TestEveryFieldHasOneClass(t *testing.T) {
 
 func row(owner string, r rule) string {
 	class, why := map[class]string{honoured: "honoured", ignored: "ignored", stored: "ignored, but stored", refused: "refused"}[r.class], r.why
-	if r.except != nil {
+	if r.except != nil && r.class != honoured {
 		class += ", unless `" + strings.Join(r.except, "` or `") + "`"
 	}
 	if r.notIn != "" {

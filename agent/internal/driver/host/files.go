@@ -213,6 +213,7 @@ func (d *Driver) spec(ctx context.Context, p state.Pod, netns string, rootOf roo
 		return pod.Spec{}, err
 	}
 	s := pod.Spec{UID: p.UID, Name: p.Name, Epoch: p.Epoch, Manifest: m, NetNS: netns, Address: p.Addr, Address6: p.Addr6, Volumes: map[string]string{}}
+	s.KubeletEnv = p.KubeletEnv
 	dirs, err := d.makeVolumes(p.UID, m)
 	if err != nil {
 		return s, err

@@ -96,7 +96,7 @@ func (m *Manager) sync(ctx context.Context, s state.Pod, want map[string]bool) {
 		return
 	}
 	for _, c := range status.Containers {
-		p := spec.Manifest.Probes(c.Name)
+		p := spec.Probes(c.Name)
 		if c.Phase != pod.Running || c.Pid == 0 || p == (pod.Probes{}) {
 			continue
 		}
