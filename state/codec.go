@@ -100,6 +100,10 @@ func (e envelope) command() (Command, error) {
 		return strict[ReportCopy](e.Body)
 	case KindFailoverUpdate:
 		return strict[FailoverUpdate](e.Body)
+	case KindNameImage:
+		return strict[NameImage](e.Body)
+	case KindForgetImage:
+		return strict[ForgetImage](e.Body)
 	case KindStopPod:
 		return strict[StopPod](e.Body)
 	case KindDeletePod:

@@ -52,7 +52,9 @@ func everyCommand() []Command {
 		ReplacePod{"redis", "u-1", ObjectVersion{"o-1", 2}},
 		UpdatePod{"redis", "u-1", ObjectVersion{"o-1", 2}, json.RawMessage(`{}`)},
 		MarkDeleting{"redis", "u-1"},
-		StopPod{"redis", "u-1", true},
+		StopPod{"redis", "u-1", true, "why", 1},
+		NameImage{Build{"docker.io/library/redis:7", "amd64", testImage, testImage, "ams"}, true},
+		ForgetImage{Build{"docker.io/library/redis:7", "amd64", testImage, testImage, "ams"}},
 		DeletePod{"redis", "u-1"},
 		DeleteVolume{"data", "ams"},
 		RecordRebalance{Moves: []RebalancedMove{{Pod: "redis", From: "ams", To: "fra", At: time.Unix(1, 0).UTC(), Bytes: 1, Failed: true}}},
@@ -79,7 +81,7 @@ func everyCommand() []Command {
 		Replicate{"u-1", &Standby{To: "fra", Every: time.Minute}},
 		KeepStandby{"u-1", 1, "ams", "fra", "s-1", time.Unix(1, 5).UTC(), time.Second, 1},
 		DropStandby{"u-1", "fra", "s-1"},
-		RestorePod{"u-1", 1, "ams", "fra", "c-1", time.Unix(1, 5).UTC(), time.Unix(2, 5).UTC()},
+		RestorePod{"u-1", 1, "ams", "fra", "c-1", time.Unix(1, 5).UTC(), time.Unix(2, 5).UTC(), &Successor{"u-2", testContainers, netip.MustParseAddr("10.88.0.2")}},
 	}
 }
 

@@ -12,7 +12,7 @@ func coldMesh(t *testing.T) *Machine {
 	m := small(t)
 	m.t.level = LevelPlacement
 	for _, c := range []Command{
-		using("db", "u-db", "ams", "data"), StopPod{"db", "u-db", true}, using("gone", "u-gone", "ams", "old"), DeletePod{"gone", "u-gone"},
+		using("db", "u-db", "ams", "data"), StopPod{Name: "db", UID: "u-db", Stopped: true}, using("gone", "u-gone", "ams", "old"), DeletePod{"gone", "u-gone"},
 		BeginColdMove{ID: "p", Source: "ams", Target: "fra", UID: "u-db", Epoch: 1}, BeginColdMove{ID: "v", Source: "ams", Target: "fra", Volume: "old"},
 	} {
 		must(t, m, c)
@@ -43,7 +43,7 @@ func TestColdMoveLosesToAnyChange(t *testing.T) {
 		between []Command
 	}{
 		"aborted":             {"p", []Command{EndColdMove{ID: "p"}}},
-		"started and stopped": {"p", []Command{StopPod{"db", "u-db", false}, StopPod{"db", "u-db", true}}},
+		"started and stopped": {"p", []Command{StopPod{Name: "db", UID: "u-db", Stopped: false}, StopPod{Name: "db", UID: "u-db", Stopped: true}}},
 		"pod removed":         {"p", []Command{MarkDeleting{Name: "db"}}},
 		"target cordoned":     {"p", []Command{CordonNode{Name: "fra", Cordoned: true}}},
 		"target removed":      {"v", []Command{ForgetNode{Name: "fra"}}},
@@ -65,7 +65,7 @@ func TestColdMoveClosesTheNodeWithTheSpareCopy(t *testing.T) {
 	m := coldMesh(t)
 	require.False(t, m.Apply(ForgetColdMove{"p", "fra"}).OK, "it is still open")
 	must(t, m, EndColdMove{"p", true})
-	must(t, m, StopPod{"db", "u-db", false})
+	must(t, m, StopPod{Name: "db", UID: "u-db", Stopped: false})
 	back := Reserve{Migration: "m-1", Pod: "db", Source: "fra", Target: "ams"}
 	require.Contains(t, m.Apply(back).Reason, "ams has not finished an earlier move of pod db")
 	require.False(t, m.Apply(ForgetColdMove{"p", "fra"}).OK)

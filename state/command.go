@@ -74,6 +74,8 @@ const (
 	KindDeleteCopy        Kind = "DeleteCopy"
 	KindReportCopy        Kind = "ReportCopy"
 	KindFailoverUpdate    Kind = "FailoverUpdate"
+	KindNameImage         Kind = "NameImage"
+	KindForgetImage       Kind = "ForgetImage"
 )
 
 // A Result is the machine's answer to a command. A refusal is a final answer, not an error.

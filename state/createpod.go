@@ -72,6 +72,7 @@ func (c CreatePod) apply(m *Machine) Result {
 	pod := Pod{
 		Name: c.Name, UID: c.UID, Manifest: manifest, Containers: containers, Needs: c.Needs, Addr: addr, Addr6: addr6,
 		Node: c.Node, Epoch: 1, Failover: c.Failover, Created: c.created(), Standby: c.Standby.settings(), Object: c.Object,
+		FreshRoots: m.t.level >= LevelWorkloads && c.Object.UID != "",
 	}
 	if reason := m.View().checkAntiAffinity(pod, c.Node); reason != "" {
 		return refused("%s", reason)

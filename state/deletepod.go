@@ -42,6 +42,9 @@ func (c DeletePod) apply(m *Machine) Result {
 		return m.refuse(pod.Name, pod.Migration, "pod %s is moving: %s has to end first", pod.Name, table.At(m.t.migrations, pod.Migration))
 	}
 	m.removePod(pod)
+	if pod.Next != nil {
+		pod.Next.apply(m) // if that is refused by now, the pod's object gets a new pod as usual
+	}
 	return Result{OK: true}
 }
 

@@ -32,6 +32,9 @@ func TestNewCommandsAndFieldsAreGated(t *testing.T) {
 				return
 			}
 			assert.False(t, passes(), "the requires method of %s must ask for a level when %s is set", kind, path)
+			if !slices.Contains(released, path[:strings.LastIndexByte(path, '.')]) { // it is left out with the new field that holds it
+				return
+			}
 			assert.Regexp(t, ",omit(empty|zero)", field.Tag.Get("json"), "%s must be left out when it is not set", path)
 		})
 	}

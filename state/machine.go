@@ -39,6 +39,7 @@ type tables struct {
 	volumes    table.Map[string, Volume]
 	coldMoves  table.Map[string, ColdMove]
 	copies     table.Map[string, Copy]
+	builds     table.Map[string, Build]
 	tokens     table.Map[string, Token]
 	users      table.Map[string, User]
 	enrolments table.Map[string, Enrolment]

@@ -30,8 +30,15 @@ type Pod struct {
 	DrainedFrom string `json:"drainedFrom,omitempty"`
 	// Deleting means that the pod is to be removed. The owner removes it, and then proposes DeletePod.
 	Deleting bool `json:"deleting,omitempty"`
+	// Next creates the pod's [Successor] when it is deleted, or is nil. It must not be modified.
+	Next *CreatePod `json:"next,omitempty"`
 	// Stopped means that no container may run until the pod is started again.
 	Stopped bool `json:"stopped,omitempty"`
+	// StopReason tells the user why the pod's node has stopped it. It is "" if a user has.
+	StopReason string `json:"stopReason,omitempty"`
+	// FreshRoots means that a container restarts on a fresh root file system after its own exit. [CreatePod] sets it for an applied
+	// pod from [LevelWorkloads] on. Other pods may rely on keeping their files.
+	FreshRoots bool `json:"freshRoots,omitempty"`
 	// Failover says what happens to the pod when its node is lost.
 	Failover FailoverPolicy `json:"failover,omitempty"`
 	// Standby describes the pod's copy on another node, or is nil.

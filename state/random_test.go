@@ -174,13 +174,13 @@ func (g *generator) command(v View) Command {
 		return KeepStandby{current.UID, current.Epoch - uint64(g.IntN(8)/7), current.Node, nodes[g.IntN(3)], fmt.Sprintf("s-%d", g.count), time.Unix(int64(g.count), 0), time.Second, current.Standby.Run - g.IntN(8)/7}
 	}
 	if current.Stopped && g.IntN(3) > 0 || g.IntN(60) == 0 {
-		return RestorePod{current.UID, current.Epoch - uint64(g.IntN(2)), current.Node, node, "c-1", time.Unix(0, 0), time.Unix(int64(g.count), 0)}
+		return RestorePod{current.UID, current.Epoch - uint64(g.IntN(2)), current.Node, node, "c-1", time.Unix(0, 0), time.Unix(int64(g.count), 0), nil}
 	}
 	switch g.IntN(59) {
 	case 58:
 		return Replicate{current.UID, []*Standby{nil, {Every: time.Minute}}[g.IntN(2)]}
 	case 56, 57:
-		return StopPod{pod, current.UID, g.IntN(4) > 0}
+		return StopPod{Name: pod, UID: current.UID, Stopped: g.IntN(4) > 0}
 	case 42, 43, 44, 45, 46, 47:
 		return g.failover(v, current, node, nodes[g.IntN(3)])
 	case 48, 49, 50, 51, 52, 53:

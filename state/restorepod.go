@@ -23,17 +23,26 @@ type RestorePod struct {
 	Taken      time.Time `json:"taken"`
 	// At is the proposer's time.
 	At time.Time `json:"at"`
+	// Successor, if set, is restored instead of the pod. To must then have the pod's named volumes.
+	Successor *Successor `json:"successor,omitempty"`
 }
 
 // Kind implements [Command].
 func (RestorePod) Kind() Kind { return KindRestorePod }
+
+func (c RestorePod) requires() (FeatureLevel, string) {
+	if c.Successor != nil {
+		return LevelWorkloads, "restoring a checkpoint with other images or another address than its pod has"
+	}
+	return LevelBase, ""
+}
 
 func (c RestorePod) apply(m *Machine) Result {
 	pod, ok := m.View().PodByUID(c.UID)
 	switch {
 	case !ok:
 		return refused("there is no pod with the UID %s", c.UID)
-	case pod.restartedFrom(c.Epoch+1, c.From, c.To, c.Checkpoint):
+	case pod.restartedFrom(c.Epoch+1, c.From, c.To, c.Checkpoint), pod.Next != nil && c.Successor != nil && pod.Next.UID == c.Successor.UID:
 		return m.succeed(pod.Name, "")
 	case pod.Node != c.From || pod.Epoch != c.Epoch:
 		return m.refuse(pod.Name, pod.Migration, "pod %s is at %s in epoch %d, not at %s in epoch %d", pod.Name, pod.Node, pod.Epoch, c.From, c.Epoch)
@@ -54,8 +63,11 @@ func (c RestorePod) apply(m *Machine) Result {
 			return m.refuse(pod.Name, "", "%s", reason)
 		}
 	}
+	if c.Successor != nil {
+		return c.replace(m, pod)
+	}
 	m.usePermit(PermitRestore, pod.Name)
-	pod.Stopped = false
+	pod.Stopped, pod.StopReason = false, ""
 	m.restart(pod, c.To, c.Epoch+1, Origin{
 		From: c.From, Kind: OriginCheckpoint, Checkpoint: c.Checkpoint, Taken: canonicalTime(c.Taken), At: c.At, Reason: "somebody has asked for it",
 	})

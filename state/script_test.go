@@ -175,7 +175,7 @@ func parse(t *testing.T, verb, name string, args map[string]string) Command {
 	case "mark":
 		return MarkDeleting{name, args["uid"]}
 	case "stop", "start":
-		return StopPod{name, args["uid"], verb == "stop"}
+		return StopPod{Name: name, UID: args["uid"], Stopped: verb == "stop"}
 	case "delete":
 		return DeletePod{name, args["uid"]}
 	case "reserve":
@@ -205,7 +205,7 @@ func parse(t *testing.T, verb, name string, args map[string]string) Command {
 	case "drop-standby":
 		return DropStandby{args["uid"], args["to"], name}
 	case "restore":
-		return RestorePod{args["uid"], number(t, args["epoch"]), args["from"], args["to"], name, time.Unix(2, 0), time.Unix(3, 0)}
+		return RestorePod{args["uid"], number(t, args["epoch"]), args["from"], args["to"], name, time.Unix(2, 0), time.Unix(3, 0), nil}
 	}
 	t.Fatalf("no such command in a transcript: %q", verb)
 	return nil

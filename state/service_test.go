@@ -160,7 +160,7 @@ func TestReadinessSurvivesAMoveAndNothingElse(t *testing.T) {
 		return ReportReadiness{node, []Readiness{{"web", epoch, ready}}}
 	}
 	for _, end := range []Command{
-		StopPod{"web", "web", true}, MarkDeleting{Name: "web"}, DeletePod{"web", "web"}, StartOver{UID: "web", Node: "fra", Epoch: 2},
+		StopPod{Name: "web", UID: "web", Stopped: true}, MarkDeleting{Name: "web"}, DeletePod{"web", "web"}, StartOver{UID: "web", Node: "fra", Epoch: 2},
 	} {
 		m, create := networkMesh(t), creation("web", "ams")
 		create.Failover = FailoverRestart

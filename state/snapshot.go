@@ -47,6 +47,7 @@ type snapshot struct {
 
 	ColdMoves []ColdMove `json:"coldMoves,omitempty"`
 	Copies    []Copy     `json:"copies,omitempty"`
+	Builds    []Build    `json:"builds,omitempty"`
 
 	Keys keyRecords `json:"keys,omitzero"`
 
@@ -73,7 +74,7 @@ func (v View) Snapshot(w io.Writer) error {
 		Finished: v.t.finished, Outcomes: v.t.outcomes, Keys: v.t.keys, Groups: v.t.groups, Permits: table.Values(v.t.permits),
 		Objects: v.Objects(""), Held: maps.Collect(table.All(v.t.held)), Freed: table.Values(v.t.freed),
 		Network: v.t.network, Services: maps.Collect(table.All(v.t.services)), Ready: table.Values(v.t.ready),
-		Strict: v.t.strict, Rebalanced: v.t.rebalanced, Copies: v.Copies(),
+		Strict: v.t.strict, Rebalanced: v.t.rebalanced, Copies: v.Copies(), Builds: table.Values(v.t.builds),
 	})
 	if err == nil {
 		err = b.Flush()
@@ -126,6 +127,9 @@ func (m *Machine) Restore(r io.Reader) error {
 	}
 	for _, c := range s.Copies {
 		fresh.putCopy(c)
+	}
+	for _, b := range s.Builds {
+		fresh.putBuild(b)
 	}
 	for _, t := range s.Tokens {
 		fresh.putToken(t)

@@ -8,10 +8,20 @@ type StopPod struct {
 	Name    string `json:"name"`
 	UID     string `json:"uid"`
 	Stopped bool   `json:"stopped"`
+	// Reason is set if the owner stops the pod by itself. The pod must then still be at Epoch.
+	Reason string `json:"reason,omitempty"`
+	Epoch  uint64 `json:"epoch,omitempty"`
 }
 
 // Kind implements [Command].
 func (StopPod) Kind() Kind { return KindStopPod }
+
+func (c StopPod) requires() (FeatureLevel, string) {
+	if c.Reason != "" || c.Epoch != 0 {
+		return LevelWorkloads, "limits on a pod's disk use"
+	}
+	return LevelBase, ""
+}
 
 func (c StopPod) apply(m *Machine) Result {
 	pod, ok := table.Get(m.t.pods, c.Name)
@@ -22,13 +32,15 @@ func (c StopPod) apply(m *Machine) Result {
 		return m.refuse(pod.Name, pod.Migration, "pod %s is moving: %s has to end first", pod.Name, table.At(m.t.migrations, pod.Migration))
 	case pod.Deleting:
 		return m.refuse(pod.Name, "", "pod %s is being removed", pod.Name)
+	case c.Reason != "" && c.Epoch != pod.Epoch:
+		return m.refuse(pod.Name, "", "pod %s is in epoch %d, not %d", pod.Name, pod.Epoch, c.Epoch)
 	}
 	if c.Stopped && !pod.Stopped && pod.CommitsOutput() { // its final output is released, and no standby has it
 		pod.Standby = pod.Standby.settings()
 		pod.Standby.Run++
 	}
 	m.abortColdMoves(pod.UID)
-	pod.Stopped = c.Stopped
+	pod.Stopped, pod.StopReason = c.Stopped, clip(c.Reason, maxReason)
 	m.putPod(pod)
 	return m.succeed(pod.Name, "")
 }

@@ -75,6 +75,8 @@ func commandRules() map[state.Kind]Rule[state.Command] {
 		state.KindFailoverUpdate:    {},
 		state.KindDeleteCopy:        {},
 		state.KindUseCopy:           {},
+		state.KindNameImage:         {},
+		state.KindForgetImage:       {},
 		state.KindGrantPermit:       {},
 		state.KindLabelNode:         {},
 		state.KindEvacuate:          {},
