@@ -7,6 +7,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/feature"
 	"github.com/drover-mesh/drover/agent/internal/measure"
 	"github.com/drover-mesh/drover/agent/internal/mesh"
+	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/storage"
 	"github.com/drover-mesh/drover/agent/internal/transfer/filesync"
 	"github.com/drover-mesh/drover/agent/internal/transfer/freeze"
@@ -43,8 +44,9 @@ func New(env feature.Env, stores storage.Stores, m mesh.Feature, keys trust.Feat
 	f.Memory = &memsync.Syncer{Node: env.Node, Driver: env.Driver, Freezer: f.Freezer, Pagers: f.Pagers, Log: env.Log}
 	f.FrozenCopies, f.Finder = new(memsync.FrozenCopies), new(fileid.Finder)
 	f.Files = &filesync.Syncer{Driver: env.Driver, Finder: f.Finder, Freezer: f.Freezer, Quota: stores.Quota, Log: env.Log}
-	f.ImagePeers = images.MeshPeers{Members: m.Members, Transport: m.Transport, Client: m.Peers, Trusts: m.Trust.Trusts}
-	f.Images = images.NewFetcher(env.Node.Name, stores.Layers, f.ImagePeers, keys.Secrets.PullSecrets, env.Config.Registries, env.LogFor("images"))
+	f.ImagePeers = images.MeshPeers{Members: m.Members, Transport: m.Transport, Client: m.Peers}
+	names := &cluster.Proposer{State: m.LastKnown, Log: env.Log} // an offline node knows its feature level only from the saved state
+	f.Images = images.NewFetcher(env.Node.Name, stores.Layers, f.ImagePeers, names, m.Trust.Trusts, keys.Secrets.PullSecrets, env.Config.Registries, env.LogFor("images"))
 
 	f.AtStart.Run(func(ctx context.Context) { f.Images.RunPrefetch(ctx, m.Quorum, m.Readiness, measured.Measurer) })
 	return f, nil

@@ -19,8 +19,6 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/failover/checkpointer"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/storage"
-	"github.com/drover-mesh/drover/agent/internal/transfer/images"
-	"github.com/drover-mesh/drover/configs"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/volumes"
 )
@@ -30,11 +28,12 @@ func newScrubber(t *testing.T) (sc *Scrubber, dir string, layer state.Digest) {
 	t.Helper()
 	registry, fra, dir := agenttest.NewRegistry(t), agenttest.NewLayerStore(t), t.TempDir()
 	registry.Push(t, "tool:1", runtime.GOARCH, 1)
-	layer = registry.Pull(t, fra, "tool:1").Layers[0]
+	image := registry.Pull(t, fra, "tool:1")
+	layer = image.Layers[0]
 	n := nodetest.NewIn(t, "ams", dir)
 	store, checkpoints, log := n.Layers, n.Checkpoints, n.Log
 	peers := &agenttest.Peers{Names: []string{"nyc", "fra"}, Stores: map[string]*volumes.Store{"fra": fra}}
-	_, err := images.NewFetcher("ams", store, peers, nil, configs.Registries{}, log).Ensure(t.Context(), registry.Host()+"/tool:1", "Never", nil)
+	_, err := store.Copy(t.Context(), image, []volumes.Exporter{peers.Exporter("fra")}, nil)
 	require.NoError(t, err)
 	for _, name := range []string{"noon", "standby"} {
 		d, err := checkpoints.Draft(name, 0)

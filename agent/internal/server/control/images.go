@@ -30,11 +30,12 @@ type Images struct {
 
 // LoadImage implements [api.Images].
 func (h *Images) LoadImage(ctx context.Context, o api.LoadImage, r io.Reader) ([]api.Image, error) {
+	what := strings.TrimSpace("loading image " + o.Name)
 	loaded, err := h.Layers.Load(ctx, volumes.LoadOptions{Name: o.Name, Platform: o.Platform}, r)
 	if err != nil {
-		return nil, images.APIError(strings.TrimSpace("loading image "+o.Name), err)
+		return nil, images.APIError(what, err)
 	}
-	return h.describeImages(loaded), nil
+	return h.describeImages(loaded), h.Images.Publish(ctx, what, loaded...)
 }
 
 // ListImages implements [api.Images].
@@ -58,21 +59,26 @@ func (h *Images) InspectImage(_ context.Context, name, _ string) (api.Image, err
 }
 
 // TagImage implements [api.Images].
-func (h *Images) TagImage(_ context.Context, name, tag, _ string) (api.Image, error) {
+func (h *Images) TagImage(ctx context.Context, name, tag, _ string) (api.Image, error) {
 	what := "tagging image " + name
 	found, err := h.findImages(what, name)
 	if err != nil {
 		return api.Image{}, err
 	}
+	if _, err := h.Layers.Image(name); err == nil { // it is a name, and not an ID
+		if found[0], err = h.Images.Current(ctx, what, found[0]); err != nil {
+			return api.Image{}, err
+		}
+	}
 	tagged, err := h.Layers.Tag(found[0], tag)
 	if err != nil {
 		return api.Image{}, images.APIError(what, err)
 	}
-	return h.describeImage(tagged), nil
+	return h.describeImage(tagged), h.Images.Publish(ctx, what, tagged)
 }
 
 // RemoveImage implements [api.Images].
-func (h *Images) RemoveImage(_ context.Context, name, _ string) (api.RemovedImage, error) {
+func (h *Images) RemoveImage(ctx context.Context, name, _ string) (api.RemovedImage, error) {
 	what := "removing image " + name
 	found, err := h.findImages(what, name)
 	if err != nil {
@@ -95,6 +101,7 @@ func (h *Images) RemoveImage(_ context.Context, name, _ string) (api.RemovedImag
 	if err != nil {
 		return api.RemovedImage{}, images.APIError(what, err)
 	}
+	h.Images.Forget(ctx, found[0].Name)
 	return api.RemovedImage{Name: found[0].Name, Freed: freed}, nil
 }
 
@@ -126,7 +133,6 @@ func (h *Images) PullImage(ctx context.Context, o api.PullImage, progress func(a
 	if err != nil {
 		return api.Image{}, err
 	}
-	defer done()
 	p := images.PullRequest{Name: name, Platform: o.Platform, Insecure: o.Insecure, Progress: throttleProgress(progress)}
 	if c := o.Credentials; c != nil {
 		p.Credentials = &registry.Credentials{
@@ -134,10 +140,11 @@ func (h *Images) PullImage(ctx context.Context, o api.PullImage, progress func(a
 		}
 	}
 	image, err := h.Images.Pull(ctx, what, p)
+	done()
 	if err != nil {
 		return api.Image{}, err
 	}
-	return h.describeImage(image), nil
+	return h.describeImage(image), h.Images.Publish(ctx, what, image)
 }
 
 // throttleProgress reports a layer's progress in steps of 1%, but of at least 256 KiB.

@@ -27,6 +27,8 @@ type Fetcher struct {
 	node        string
 	Store       *volumes.Store
 	Peers       Peers
+	mesh        Mesh
+	trusts      func(node string) bool // whether a node may say what a name means
 	registries  configs.Registries
 	log         *slog.Logger
 	pullSecrets PullSecrets // may be nil
@@ -39,11 +41,16 @@ type Fetcher struct {
 type PullSecrets func(ctx context.Context, manifest []byte) ([][]byte, error)
 
 // NewFetcher returns the fetcher of the named node.
-func NewFetcher(node string, store *volumes.Store, peers Peers, secrets PullSecrets, registries configs.Registries, log *slog.Logger) *Fetcher {
-	return &Fetcher{node: node, Store: store, Peers: peers, pullSecrets: secrets, registries: registries, log: log, inProgress: map[string]chan struct{}{}}
+func NewFetcher(
+	node string, store *volumes.Store, peers Peers, mesh Mesh, trusts func(node string) bool, secrets PullSecrets, registries configs.Registries, log *slog.Logger,
+) *Fetcher {
+	return &Fetcher{
+		node: node, Store: store, Peers: peers, mesh: mesh, trusts: trusts, pullSecrets: secrets, registries: registries, log: log,
+		inProgress: map[string]chan struct{}{},
+	}
 }
 
-// Ensure returns an image, and fetches it if necessary. It tries the local store, then other nodes, then the registry with this
+// Ensure returns the build of a name, and fetches it if necessary. It tries the local store, then other nodes, then the registry with this
 // node's credentials, as far as the imagePullPolicy allows. progress may be nil.
 func (f *Fetcher) Ensure(ctx context.Context, name, policy string, progress func(volumes.Progress)) (volumes.Image, error) {
 	return f.ensure(ctx, name, policy, PullRequest{Progress: progress})
@@ -60,13 +67,19 @@ func (f *Fetcher) ensure(ctx context.Context, name, policy string, pull PullRequ
 	if err != nil {
 		return volumes.Image{}, APIError(what, err)
 	}
+	find := f.find
+	if shared, err := f.shared(ctx, what, parsed); err != nil {
+		return volumes.Image{}, err
+	} else if shared {
+		find = f.findShared
+	}
 	done, err := f.Lock(ctx, parsed.String())
 	if err != nil {
 		return volumes.Image{}, err
 	}
 	defer done()
 	pull.Name = parsed
-	image, err := f.find(ctx, what, policy, pull)
+	image, err := find(ctx, what, policy, pull)
 	if err != nil {
 		return volumes.Image{}, err
 	}
@@ -107,12 +120,18 @@ func (f *Fetcher) find(ctx context.Context, what, policy string, pull PullReques
 	if policy == pullAlways {
 		return f.Pull(ctx, what, pull)
 	}
-	image, err := f.Store.Image(name.String())
-	if !errors.Is(err, volumes.ErrNotFound) {
-		return image, err
+	local, err := f.Store.Image(name.String())
+	switch {
+	case errors.Is(err, volumes.ErrNotFound):
+	case err != nil:
+		return local, err
+	case pull.build != nil && (!isBuild(local, *pull.build) || !runsHere(local)):
+		local = volumes.Image{}
+	case !pull.newest || !runsHere(local):
+		return local, nil
 	}
 	tried := []string{f.node + " does not have it"}
-	image, err = f.fromPeers(ctx, name, pull.Progress)
+	image, err := f.fromPeers(ctx, pull, local)
 	if err == nil {
 		return image, nil
 	}
@@ -126,6 +145,7 @@ func (f *Fetcher) find(ctx context.Context, what, policy string, pull PullReques
 	switch {
 	case policy == pullNever:
 		tried = append(tried, "its pull policy is Never")
+	case local.Name != "", pull.build != nil && pull.build.Manifest == "": // the registry may have something else under that name
 	case !isRegistry(name.Registry):
 		tried = append(tried, name.Registry+" is not a registry")
 	default:
@@ -134,6 +154,9 @@ func (f *Fetcher) find(ctx context.Context, what, policy string, pull PullReques
 			return image, err
 		}
 		tried = append(tried, api.AsError(err).Why)
+	}
+	if pull.build != nil {
+		return volumes.Image{}, missingBuild(what, name, *pull.build, strings.Join(tried, "; "))
 	}
 	return volumes.Image{}, api.Errorf(api.FailedPrecondition, what, "image %s is not on %s and could not be fetched: %s",
 		name.Familiar(), f.node, strings.Join(tried, "; ")).
@@ -144,16 +167,20 @@ func (f *Fetcher) find(ctx context.Context, what, policy string, pull PullReques
 // isRegistry reports whether host can be a registry. Podman names locally built images "localhost/...".
 func isRegistry(host string) bool { return host != "localhost" }
 
-// fromPeers copies an image from other nodes. If they have different images of that name, the most recently tagged one wins.
-func (f *Fetcher) fromPeers(ctx context.Context, name oci.Name, progress func(volumes.Progress)) (volumes.Image, error) {
-	nodes := f.Peers.Nodes()
-	if len(nodes) == 0 {
-		return volumes.Image{}, errors.New("no other node is online")
-	}
-	results := task.AskAll(ctx, nodes, task.Bounds{Timeout: queryTimeout}, func(ctx context.Context, node string) (volumes.Image, error) {
+// ask returns the image that each node has under a name.
+func (f *Fetcher) ask(ctx context.Context, nodes []string, name oci.Name) task.Answers[volumes.Image] {
+	return task.AskAll(ctx, nodes, task.Bounds{Timeout: queryTimeout}, func(ctx context.Context, node string) (volumes.Image, error) {
 		return f.Peers.Image(ctx, node, name.String())
 	})
-	var best volumes.Image
+}
+
+// fromPeers copies the requested build from other nodes. Without one, the most recently tagged image wins, which may be local.
+func (f *Fetcher) fromPeers(ctx context.Context, pull PullRequest, local volumes.Image) (volumes.Image, error) {
+	name, nodes := pull.Name, f.Peers.Nodes()
+	if len(nodes) == 0 && local.Name == "" {
+		return volumes.Image{}, errors.New("no other node is online")
+	}
+	results, best := f.ask(ctx, nodes, name), local
 	var tried []string
 	for _, a := range results {
 		switch {
@@ -161,16 +188,26 @@ func (f *Fetcher) fromPeers(ctx context.Context, name oci.Name, progress func(vo
 			tried = append(tried, a.Node+" does not have it")
 		case a.Err != nil:
 			tried = append(tried, fmt.Sprintf("could not ask %s: %v", a.Node, a.Err))
+		case !f.trusts(a.Node) && (pull.build == nil || pull.build.Digest == ""): // the copy is verified only against a digest
+			tried = append(tried, a.Node+" has it, but a strict mesh takes image names only from servers")
 		case !isNamed(a.Value, name):
 			tried = append(tried, fmt.Sprintf("%s has %s", a.Node, a.Value.Name))
 		case !runsHere(a.Value):
 			tried = append(tried, fmt.Sprintf("%s has it for %s", a.Node, a.Value.Platform))
+		case pull.build != nil && !isBuild(a.Value, *pull.build):
+			tried = append(tried, a.Node+" has another build")
 		case best.Name == "" || a.Value.Tagged.After(best.Tagged):
 			best = a.Value
 		}
 	}
 	if best.Name == "" {
 		return volumes.Image{}, errors.New(strings.Join(tried, "; "))
+	}
+	if local.Name != "" && best.Digest == local.Digest {
+		return local, nil
+	}
+	if pull.build != nil {
+		best.Manifest = pull.build.Manifest // a plain node must not choose what NAME@DIGEST finds here
 	}
 	// Ask the nodes that have the image first. The others may still have some of its layers.
 	var has, other []volumes.Exporter
@@ -181,7 +218,7 @@ func (f *Fetcher) fromPeers(ctx context.Context, name oci.Name, progress func(vo
 			other = append(other, f.Peers.Exporter(a.Node))
 		}
 	}
-	image, err := f.Store.Copy(ctx, best, append(has, other...), progress)
+	image, err := f.Store.Copy(ctx, best, append(has, other...), pull.Progress)
 	if err != nil {
 		return volumes.Image{}, fmt.Errorf("copying it from other nodes: %w", err)
 	}

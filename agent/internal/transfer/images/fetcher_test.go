@@ -14,11 +14,16 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/agenttest"
+	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/configs"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/volumes"
 	"github.com/drover-mesh/drover/volumes/oci"
 )
+
+func firstLevel() Mesh { return &cluster.Proposer{State: &agenttest.Instant{Machine: state.New()}} }
+
+func trustAll(string) bool { return true }
 
 // newTestFetcher returns a fetcher for node ams that may use registry s over plain HTTP.
 func newTestFetcher(t *testing.T, s *agenttest.Registry, peers Peers) *Fetcher {
@@ -26,7 +31,7 @@ func newTestFetcher(t *testing.T, s *agenttest.Registry, peers Peers) *Fetcher {
 	if s != nil {
 		registries.Insecure = []string{s.Host()}
 	}
-	return NewFetcher("ams", agenttest.NewLayerStore(t), peers, nil, registries, slog.New(slog.DiscardHandler))
+	return NewFetcher("ams", agenttest.NewLayerStore(t), peers, firstLevel(), trustAll, nil, registries, slog.New(slog.DiscardHandler))
 }
 
 func TestLocalImageIsNotFetched(t *testing.T) {
@@ -179,7 +184,7 @@ func TestImageForOtherPlatformIsRefused(t *testing.T) {
 	s := agenttest.NewRegistry(t)
 	s.Push(t, "tool:1", "s390x", 1)
 	peers := &agenttest.Peers{Names: []string{"fra"}, Stores: map[string]*volumes.Store{"fra": agenttest.NewLayerStore(t)}}
-	_, err := NewFetcher("fra", peers.Stores["fra"], &agenttest.Peers{}, nil, configs.Registries{Insecure: []string{s.Host()}}, slog.New(slog.DiscardHandler)).
+	_, err := NewFetcher("fra", peers.Stores["fra"], &agenttest.Peers{}, firstLevel(), trustAll, nil, configs.Registries{Insecure: []string{s.Host()}}, slog.New(slog.DiscardHandler)).
 		tryPull(t.Context(), PullRequest{Name: parseName(t, s.Host()+"/tool:1"), Platform: "linux/s390x"})
 	require.NoError(t, err, "it may be pulled for other nodes")
 	_, err = newTestFetcher(t, s, peers).Ensure(t.Context(), s.Host()+"/tool:1", "", nil)

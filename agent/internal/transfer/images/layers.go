@@ -11,6 +11,7 @@ import (
 
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/volumes"
+	"github.com/drover-mesh/drover/volumes/oci"
 )
 
 // layersAtOnce is how many layers are fetched from other nodes at a time. More would compete for the disk.
@@ -33,7 +34,7 @@ func (f *Fetcher) ensureLayers(ctx context.Context, manifest []byte, c state.Con
 		return missing
 	}
 	// No node has the layers. Pull the image again, although its tag may now point to other layers.
-	if _, err := f.EnsureFor(ctx, manifest, c.Image, pullAlways); err != nil {
+	if err := f.pullLayers(ctx, manifest, c.Image); err != nil {
 		return fmt.Errorf("%w; %w", missing, err)
 	}
 	for _, layer := range c.Layers {
@@ -42,6 +43,20 @@ func (f *Fetcher) ensureLayers(ctx context.Context, manifest []byte, c state.Con
 		}
 	}
 	return nil
+}
+
+func (f *Fetcher) pullLayers(ctx context.Context, manifest []byte, image string) error {
+	name, err := oci.ParseName(image)
+	if err != nil {
+		return err
+	}
+	done, err := f.Lock(ctx, name.String())
+	if err != nil {
+		return err
+	}
+	defer done()
+	_, err = f.Pull(ctx, "getting image "+image, PullRequest{Name: name, pod: manifest, unnamed: true})
+	return err
 }
 
 // CopyLayers fetches missing layers from other nodes. Several workers run in parallel, and each prefers a different one of the

@@ -2,7 +2,6 @@ package images
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -35,7 +34,6 @@ type MeshPeers struct {
 	Members   cluster.Members
 	Transport *transport.Transport
 	Client    *http.Client
-	Trusts    func(node string) bool
 }
 
 // Nodes implements [Peers].
@@ -45,11 +43,8 @@ func (m MeshPeers) Nodes() []string {
 	return nodes
 }
 
-// Image implements [Peers]. Only a trusted node may say what a name means. Layers may come from any, since they have digests.
+// Image implements [Peers].
 func (m MeshPeers) Image(ctx context.Context, node, name string) (volumes.Image, error) {
-	if !m.Trusts(node) {
-		return volumes.Image{}, errors.New("a strict mesh takes image names only from servers")
-	}
 	client := api.NewPeerClient(m.Client, m.Members.Self, node)
 	i, err := client.InspectImage(ctx, name, "")
 	if err != nil {

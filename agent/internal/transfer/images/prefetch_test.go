@@ -26,7 +26,7 @@ func TestPrefetchOnFailoverNode(t *testing.T) {
 	require.True(t, r.OK, r.Reason)
 	peers := &agenttest.Peers{Names: []string{"fra"}, Stores: map[string]*volumes.Store{"fra": fra}}
 	node := func(name string) *Fetcher {
-		return NewFetcher(name, agenttest.NewLayerStore(t), peers, nil, newTestFetcher(t, s, peers).registries, slog.New(slog.DiscardHandler))
+		return NewFetcher(name, agenttest.NewLayerStore(t), peers, firstLevel(), trustAll, nil, newTestFetcher(t, s, peers).registries, slog.New(slog.DiscardHandler))
 	}
 	ams, nyc := node("ams"), node("nyc")
 	require.NoError(t, nyc.prefetch(t.Context(), l.Machine.View(), agenttest.Away(), state.Measurements{}))

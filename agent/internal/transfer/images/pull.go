@@ -3,6 +3,7 @@ package images
 import (
 	"context"
 
+	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/volumes"
 	"github.com/drover-mesh/drover/volumes/oci"
 	"github.com/drover-mesh/drover/volumes/registry"
@@ -16,7 +17,10 @@ type PullRequest struct {
 	Credentials *registry.Credentials // nil means this node's credentials
 	Progress    func(volumes.Progress)
 
-	pod []byte // the manifest of the pod that needs the image, if any
+	pod     []byte       // the manifest of the pod that needs the image, if any
+	build   *state.Build // the build that Name must resolve to, if any
+	newest  bool         // a local image counts only if no other node has a later one
+	unnamed bool         // only the layers are wanted, so Name keeps its meaning
 }
 
 // Pull fetches an image from its registry, skipping the layers that the store already has.
@@ -56,7 +60,11 @@ func (f *Fetcher) tryPull(ctx context.Context, p PullRequest) (volumes.Image, er
 	if options.Credentials, err = f.credentials(ctx, p); err != nil {
 		return volumes.Image{}, err
 	}
-	remote, err := registry.Open(ctx, p.Name, options)
+	source := p.Name
+	if p.build != nil { // the registry's tag may have moved on
+		source.Tag, source.Digest = "", p.build.Manifest
+	}
+	remote, err := registry.Open(ctx, source, options)
 	if err != nil {
 		return volumes.Image{}, err
 	}
@@ -71,8 +79,11 @@ func (f *Fetcher) tryPull(ctx context.Context, p PullRequest) (volumes.Image, er
 	if err != nil {
 		return volumes.Image{}, err
 	}
+	if found.Names = []oci.Name{p.Name}; p.unnamed {
+		found.Names = nil
+	}
 	added, err := f.Store.Add(ctx, []*oci.Image{found}, p.Progress)
-	if err != nil {
+	if err != nil || p.unnamed {
 		return volumes.Image{}, err
 	}
 	f.log.Info("pulled an image", "image", added[0].Name, "digest", added[0].Digest, "manifest", added[0].Manifest)
