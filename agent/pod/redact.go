@@ -26,6 +26,42 @@ func (r *Runtime) redact(uid, container string, failure error) error {
 	return s.redact(container, failure)
 }
 
+// MaskSecrets replaces the values of a pod's Secrets in what one of its containers has printed, line by line. Its variables have
+// the values of its start, and its volumes the current ones.
+func (r *Runtime) MaskSecrets(uid, container, text string) string {
+	current, needed := r.Inputs(uid)
+	started, err := r.asStarted(Spec{UID: uid}, container)
+	if err != nil || needed && current == nil {
+		return ""
+	}
+	lines := slices.Concat(secretLines(current), secretLines(started.inputs))
+	slices.SortFunc(lines, func(a, b string) int { return len(b) - len(a) }) // one may begin with another
+	var pairs []string
+	for _, line := range lines {
+		if line != "" && strings.Contains(text, line) {
+			pairs = append(pairs, line, "***")
+		}
+	}
+	return strings.NewReplacer(pairs...).Replace(text)
+}
+
+func secretLines(in *podconfig.Inputs) (lines []string) {
+	if in == nil {
+		return nil
+	}
+	for ref, o := range in.Objects {
+		if !strings.HasPrefix(ref, podconfig.Ref{Kind: state.ObjectSecret}.String()) {
+			continue
+		}
+		for _, value := range o.Data {
+			for line := range strings.Lines(string(value)) {
+				lines = append(lines, strings.TrimSpace(line))
+			}
+		}
+	}
+	return lines
+}
+
 // redact keeps only the cause of an error if a path depends on a Secret. Replacing the value would not do: runc and the
 // kernel quote, split and shorten paths.
 func (s Spec) redact(container string, failure error) error {

@@ -115,12 +115,20 @@ func (w worker) probeOnce(ctx context.Context, p *pod.Probe) error {
 	case p.GRPC != nil:
 		return probeGRPC(ctx, w.dial, p.GRPC, w.pod.Addr.String())
 	}
-	return w.exec(ctx, p.Exec)
+	var out output
+	err := w.exec(ctx, p.Exec, &out)
+	if err == nil {
+		return nil
+	}
+	if text := oneLine(w.manager.Runtime.MaskSecrets(w.pod.UID, w.container, string(out))); text != "" {
+		return fmt.Errorf("%w: %s", err, text)
+	}
+	return err
 }
 
-// exec runs a command in the container. Its output is dropped, because it may contain secrets.
-func (w worker) exec(ctx context.Context, command []string) error {
-	code, err := w.manager.Runtime.Exec(ctx, w.pod.UID, w.container, pod.Exec{Command: command, Stdout: io.Discard, Stderr: io.Discard})
+// exec runs a command in the container.
+func (w worker) exec(ctx context.Context, command []string, out io.Writer) error {
+	code, err := w.manager.Runtime.Exec(ctx, w.pod.UID, w.container, pod.Exec{Command: command, Stdout: out, Stderr: out})
 	if err == nil && code != 0 {
 		err = fmt.Errorf("%s exited with code %d", command[0], code)
 	}
