@@ -81,11 +81,8 @@ func (s *Store) makeUpper(upper string, lowers []state.Digest) error {
 	if _, err := os.Lstat(upper); err == nil {
 		return nil // it was created by a rename, so it is complete
 	}
-	made := upper + ".new"
-	if err := removeTree(made); err != nil {
-		return err
-	}
-	if err := os.Mkdir(made, 0o700); err != nil {
+	made := upper + draftUpper
+	if err := makeEmptyDir(made); err != nil {
 		return err
 	}
 	tree, err := openTree(made)

@@ -65,6 +65,7 @@ func (p containerPaths) oom() string        { return filepath.Join(p.bundle, "oo
 func (p containerPaths) lastOOM() string    { return filepath.Join(p.bundle, "last-oom") }
 func (p containerPaths) reported() string   { return filepath.Join(p.bundle, "exit-reported") }
 func (p containerPaths) criuConfig() string { return filepath.Join(p.run, "criu.conf") }
+func (p containerPaths) stopped() string    { return filepath.Join(p.run, "stopped") }
 func (p containerPaths) pid() string        { return filepath.Join(p.run, "pid") }
 func (p containerPaths) conmonPid() string  { return filepath.Join(p.run, "conmon.pid") }
 func (p containerPaths) limits() string     { return filepath.Join(p.run, "limits.json") }

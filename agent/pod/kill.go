@@ -48,6 +48,9 @@ func (r *Runtime) KillFenced(uid string) error {
 // unfence thaws the pod-level cgroup, even if it is only partly frozen, because frozen processes can't exit. It sends
 // SIGKILL first, so that none of them runs again.
 func (r *Runtime) unfence(uid string, containers []string) error {
+	for _, name := range containers {
+		r.markStopped(uid, name)
+	}
 	whole := newFreezer(r.cgroups.pod(uid))
 	if !exists(whole.Path()) {
 		return nil

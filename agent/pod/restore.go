@@ -194,7 +194,7 @@ func (p containerPaths) writeHistory(history ContainerRecord) error {
 	err := errors.Join(
 		writeJSON(p.starts(), history.Starts), p.writeStartup(history.Starts, history.Startup), p.writeRestart(history.Starts, history.LastRestart),
 		setMarker(p.oom(), history.Ended && history.OOMKilled), setMarker(p.lastOOM(), !history.Ended && history.OOMKilled),
-		setMarker(p.reported(), history.ExitReported),
+		setMarker(p.reported(), history.ExitReported), setMarker(p.stopped(), false),
 	)
 	if err != nil {
 		return err

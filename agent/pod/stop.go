@@ -67,6 +67,9 @@ func (r *Runtime) Stop(ctx context.Context, uid string, grace time.Duration) err
 	if err != nil {
 		return err
 	}
+	for _, c := range status.Containers {
+		r.markStopped(uid, c.Name)
+	}
 	if status.Phase == Running {
 		if err := r.terminate(ctx, s, status.Live(), grace); err != nil {
 			return fmt.Errorf("stopping pod %s: %w", s.Name, err)

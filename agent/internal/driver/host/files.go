@@ -92,6 +92,22 @@ func (d *Driver) Unmount(p state.Pod) error {
 	return nil
 }
 
+// RenewRoot gives a container that has exited a root file system with only the files of its image.
+func (d *Driver) RenewRoot(ctx context.Context, p state.Pod, container string) error {
+	i := slices.IndexFunc(p.Containers, func(c state.Container) bool { return c.Name == container })
+	if i < 0 {
+		return driver.ErrNotFound
+	}
+	if err := d.runtime.StopContainer(ctx, p.UID, container, 0); err != nil { // runc may still have the root mounted
+		return err
+	}
+	if err := d.layers.ResetRoot(RootID(p.UID, container)); err != nil {
+		return err
+	}
+	_, err := d.root(context.WithoutCancel(ctx), p.UID, p.Containers[i], d.layers.Mount)
+	return err
+}
+
 // RemoveDirs implements [driver.Remover].
 func (d *Driver) RemoveDirs(p state.Pod) error {
 	for _, c := range p.Containers {

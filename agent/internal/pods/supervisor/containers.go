@@ -167,6 +167,10 @@ func (su *Supervisor) advance(ctx context.Context, p state.Pod, m *pod.Manifest)
 		if !slices.Contains(start, c.Name) {
 			continue
 		}
+		if err := su.renewRoot(ctx, p, c); err != nil {
+			errs = append(errs, fmt.Errorf("restarting container %s: %w", c.Name, err))
+			continue
+		}
 		if c.Phase == pod.Exited {
 			su.Log.Info("restarting a container that has exited", "pod", p.Name, "container", c.Name, "exit_code", c.ExitCode, "reason", DescribeExit(c))
 			su.Events.Emit(restartEvent(p, c))
