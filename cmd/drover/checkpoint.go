@@ -99,6 +99,9 @@ The pod keeps its address, but its TCP connections are closed: clients must reco
 				if why := pod.Origin.Restarted; why != "" {
 					(&ui.Screen{Out: w}).Warnings(api.Warnings("it has restarted on those files, without its memory, because " + why))
 				}
+				if pod.Reason != "" {
+					c.warnf("%s", pod.Reason)
+				}
 				return err
 			})
 		}),

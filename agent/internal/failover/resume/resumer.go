@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"reflect"
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
@@ -90,12 +89,11 @@ func (rs *Resumer) RestoreCheckpoint(ctx context.Context, name string, pods Pods
 	}
 	now, exists := rs.State.View().Pod(c.Pod.Name)
 	if !exists {
-		return rs.recreate(ctx, what, c)
+		return rs.recreate(ctx, what, c, pods)
 	}
-	if !pods.SameSpec(now.Manifest, c.Pod.Manifest) || !reflect.DeepEqual(now.Containers, c.Pod.Containers) || now.Addr != c.Pod.Addr {
-		return now, api.Errorf(api.FailedPrecondition, what,
-			"pod %s has changed: its manifest, images or address differ from those in the checkpoint", now.Name).
-			WithCure("if you no longer need it, remove it first: drover pod rm " + now.Name)
+	command, err := rs.rollback(what, now, c, pods)
+	if err != nil {
+		return now, err
 	}
 	if now.Node != rs.Node.Name {
 		if why := cmp.Or(now.Needs.Pinned, rs.State.View().Closed(rs.Node.Name, now.UID, now.Needs)); why != "" {
@@ -110,23 +108,29 @@ func (rs *Resumer) RestoreCheckpoint(ctx context.Context, name string, pods Pods
 			return now, fmt.Errorf("%s: %w", what, err)
 		}
 	}
-	return rs.startFrom(ctx, what, now.UID, state.RestorePod{
-		UID: now.UID, Epoch: now.Epoch, From: now.Node, To: rs.Node.Name, Checkpoint: name, Taken: c.Taken, At: time.Now(),
-	})
+	if command.Successor != nil {
+		return rs.startFrom(ctx, what, command.Successor.UID, command)
+	}
+	return rs.startFrom(ctx, what, now.UID, command)
 }
 
 // recreate creates a removed pod again from a checkpoint.
-func (rs *Resumer) recreate(ctx context.Context, what string, c checkpoint.Checkpoint) (state.Pod, error) {
-	if c.Pod.Needs.Daemon { // without its DaemonSet, no drain or node removal would account for it
+func (rs *Resumer) recreate(ctx context.Context, what string, c checkpoint.Checkpoint, pods Pods) (state.Pod, error) {
+	command := state.CreatePod{
+		Name: c.Pod.Name, UID: node.NewID(), Manifest: c.Pod.Manifest, Containers: c.Pod.Containers, Needs: c.Pod.Needs, Failover: c.Pod.Failover,
+		Standby: c.Pod.Standby, Node: rs.Node.Name, Created: time.Now(), Checkpoint: c.Name, Taken: c.Taken,
+		Addr: c.Pod.Addr, Family: c.Pod.Family(),
+	}
+	switch o, applied := rs.State.View().ObjectNamed(state.ObjectPod, c.Pod.Name); {
+	case applied && !pods.SameSpec(o.Manifest, c.Pod.Manifest):
+		return state.Pod{}, updatedSince(what, o)
+	case applied:
+		command.Manifest, command.Object = o.Manifest, o.Version()
+	case c.Pod.Needs.Daemon: // without its DaemonSet, no drain or node removal would account for it
 		return state.Pod{}, api.Errorf(api.FailedPrecondition, what, "pod %s belonged to a DaemonSet, and was removed", c.Pod.Name).
 			WithCure("apply the DaemonSet again, which starts a new pod")
 	}
-	uid := node.NewID()
-	return rs.startFrom(ctx, what, uid, state.CreatePod{
-		Name: c.Pod.Name, UID: uid, Manifest: c.Pod.Manifest, Containers: c.Pod.Containers, Needs: c.Pod.Needs, Failover: c.Pod.Failover,
-		Standby: c.Pod.Standby, Node: rs.Node.Name, Created: time.Now(), Checkpoint: c.Name, Taken: c.Taken,
-		Addr: c.Pod.Addr, Family: c.Pod.Family(),
-	})
+	return rs.startFrom(ctx, what, command.UID, command)
 }
 
 // startFrom commits a command that starts a pod here from a checkpoint, and then restores the pod.
@@ -141,6 +145,13 @@ func (rs *Resumer) startFrom(ctx context.Context, what, uid string, c state.Comm
 	}
 	if !r.OK {
 		return state.Pod{}, api.Errorf(api.FailedPrecondition, what, "%s", r.Reason).WithCure(r.Cure)
+	}
+	if r.Pod.Next != nil {
+		next, err := rs.awaitSuccessor(ctx, what, *r.Pod)
+		if err != nil {
+			return state.Pod{}, err
+		}
+		r.Pod = &next
 	}
 	// The command is committed, so the restore continues even if the caller gives up.
 	if err := rs.Resume(context.WithoutCancel(ctx), *r.Pod); err != nil {

@@ -95,7 +95,11 @@ func (h *Checkpoints) RestoreCheckpoint(ctx context.Context, name, _ string) (ap
 	if err != nil {
 		return api.Pod{}, err
 	}
-	return h.Pods.Describe(p), nil
+	out := h.Pods.Describe(p)
+	if c, err := h.Checkpoints.Get(name); err == nil && c.Pod.Object.UID != "" && p.Object.UID == "" {
+		out.Reason = "no workload or applied manifest has this pod any more: it runs on its own, and Services select it, until drover pod rm " + p.Name
+	}
+	return out, nil
 }
 
 // checkLevel refuses a checkpoint from a newer mesh if some agent of this one could not read its manifest.
