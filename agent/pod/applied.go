@@ -17,7 +17,7 @@ func (m *Manifest) NeedsRestart(old *Manifest) bool {
 			return true
 		}
 	}
-	return !equality.Semantic.DeepEqual(m.pod.Spec, old.pod.Spec)
+	return !equality.Semantic.DeepEqual(WithoutDiskLimits(&m.pod.Spec), WithoutDiskLimits(&old.pod.Spec))
 }
 
 // TemplateAnnotations is an annotation on a workload's pods, with a digest of their template's annotations. Charts put a checksum of

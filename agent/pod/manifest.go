@@ -11,6 +11,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/podconfig"
 	"github.com/drover-mesh/drover/internal/manifest/schema"
 	"github.com/drover-mesh/drover/internal/yamlfile"
+	"github.com/drover-mesh/drover/state"
 )
 
 // maxManifest limits the size of a manifest in bytes. Kubernetes itself stores at most 1.5 MiB per object.
@@ -27,6 +28,11 @@ type Manifest struct {
 // ParseManifest decodes a v1 Pod from YAML or JSON. It rejects fields that Kubernetes does not know, fields that drover
 // does not support yet, and values that cannot work. The error is a *ManifestError that lists all of them.
 func ParseManifest(data []byte) (*Manifest, error) {
+	return ParseManifestAt(data, state.MaxFeatureLevel)
+}
+
+// ParseManifestAt is ParseManifest for a new pod in a mesh of that feature level. It drops what older agents would ignore.
+func ParseManifestAt(data []byte, level state.FeatureLevel) (*Manifest, error) {
 	if len(data) > maxManifest {
 		return nil, problem("", "the manifest has %d bytes; the limit is %d", len(data), maxManifest)
 	}
@@ -46,7 +52,7 @@ func ParseManifest(data []byte) (*Manifest, error) {
 		return nil, problem("", "apiVersion v1 and kind Pod are expected, not %.64s %.64s", version, kind)
 	}
 	var found ManifestError
-	decoded := schema.Decode(documents[0])
+	decoded := schema.DecodeAt(documents[0], level)
 	for _, p := range decoded.Problems {
 		found.Problems = append(found.Problems, Problem(p))
 	}

@@ -21,7 +21,7 @@ const (
 type Volume struct {
 	Name  string // within the pod
 	Kind  VolumeKind
-	Size  int64  // size limit of a MemoryVolume in bytes; 0 is unlimited
+	Size  int64  // size limit of an emptyDir in bytes; 0 is unlimited
 	Claim string // the name of a NamedVolume
 	Path  string // the host path of a HostVolume
 	Type  string // the required type of Path, as in Kubernetes' hostPath.type
@@ -34,12 +34,12 @@ func (m *Manifest) Volumes() []Volume {
 	var all []Volume
 	for _, v := range m.pod.Spec.Volumes {
 		volume := Volume{Name: v.Name, Kind: DiskVolume}
+		if v.EmptyDir != nil && v.EmptyDir.SizeLimit != nil {
+			volume.Size = v.EmptyDir.SizeLimit.Value()
+		}
 		switch {
 		case v.EmptyDir != nil && v.EmptyDir.Medium == corev1.StorageMediumMemory:
 			volume.Kind = MemoryVolume
-			if v.EmptyDir.SizeLimit != nil {
-				volume.Size = v.EmptyDir.SizeLimit.Value()
-			}
 		case v.PersistentVolumeClaim != nil:
 			volume.Kind, volume.Claim = NamedVolume, m.qualified(v.PersistentVolumeClaim.ClaimName)
 			volume.ReadOnly = v.PersistentVolumeClaim.ReadOnly

@@ -76,7 +76,7 @@ func labFor(s scenario.Scenario) drilllab.Options {
 // labSubject returns the pod to test, if this host can run it in a lab.
 func (c *cli) labSubject(ctx context.Context, s scenario.Scenario, flags drillFlags, progress func(string)) (subject drilllab.Subject, err error) {
 	if flags.manifest != "" {
-		manifest, err := c.readManifest(flags.manifest)
+		manifest, err := c.readManifest(ctx, nil, flags.manifest)
 		if err != nil {
 			return subject, err
 		}

@@ -37,7 +37,7 @@ func (c *cli) podRun() *cobra.Command {
 			return nil
 		},
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
-			manifest, err := c.readManifest(strings.Join(args, "") + file)
+			manifest, err := c.readManifest(ctx, client, strings.Join(args, "")+file)
 			if err != nil {
 				return err
 			}

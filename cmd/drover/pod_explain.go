@@ -35,7 +35,7 @@ This uses only what the mesh has recorded and measured. drover migrate --dry-run
 				}
 			case len(args) == 0 && file != "":
 				var err error
-				if manifest, err = c.readManifest(file); err != nil {
+				if manifest, err = c.readManifest(ctx, client, file); err != nil {
 					return err
 				}
 			default:

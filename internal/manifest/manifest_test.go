@@ -68,7 +68,7 @@ var samples = []struct{ file, kinds, contains string }{
 	{"manifests/kubectl-get-list.yaml", "Deployment Service", `"targetPort":6379`},
 	{"manifests/helm-database.yaml", "Secret ConfigMap Service StatefulSet", "volumeClaimTemplates"},
 	{"manifests/compose-converted.yaml", "Deployment Deployment Service ConfigMap PersistentVolumeClaim", "ReadWriteOnce"},
-	{"manifests/grpc-service-pod.yaml", "Pod", `"emptyDir":{}`},
+	{"manifests/grpc-service-pod.yaml", "Pod", `"emptyDir":{"sizeLimit":"200Mi"}`},
 }
 
 func TestSamplesAreAccepted(t *testing.T) {

@@ -54,6 +54,7 @@ func New(
 		},
 		func(ctx context.Context) { watchOwn(ctx, m.LastKnown, env.Node.Name, f.Changed) },
 		func(ctx context.Context) { f.Supervisor.Run(ctx, ends.Arrivals.Held) },
+		func(ctx context.Context) { f.Supervisor.RunDiskLimits(ctx, ends.Arrivals.Held) },
 		func(ctx context.Context) { f.Supervisor.RunInputs(ctx, ends.Arrivals.Held) })
 	f.CaughtUp.Run(func(ctx context.Context) {
 		records := offline.Keeper{

@@ -27,7 +27,7 @@ func (s *Server) Delegate(node string, client api.API) api.API {
 }
 
 func (n plainNode) RunPod(ctx context.Context, manifest []byte, node string) (api.Pod, error) {
-	proposed, err := pod.ParseManifest(manifest)
+	proposed, err := pod.ParseManifestAt(manifest, n.server.Proposer.View().FeatureLevel())
 	if err != nil {
 		return api.Pod{}, err
 	}

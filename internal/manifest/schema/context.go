@@ -39,10 +39,11 @@ func (d *decoder) dropByContext(fields map[string]any, t reflect.Type) {
 			}
 		}
 	case reflect.TypeFor[corev1.EmptyDirVolumeSource]():
-		if unset(fields["medium"]) && mismatch(fields["sizeLimit"], element(d.fields[t]["sizeLimit"])) == "" {
-			delete(fields, "sizeLimit")
-			d.notice("sizeLimit on disk", ignored, noDiskLimit)
+		if unset(fields["medium"]) {
+			d.dropDiskLimit(fields, "sizeLimit", "sizeLimit on disk")
 		}
+	case reflect.TypeFor[corev1.ResourceRequirements]():
+		d.dropDiskResources(fields)
 	case reflect.TypeFor[corev1.PodSpec]():
 		d.dropToken(fields)
 	case reflect.TypeFor[networkingv1.NetworkPolicyPeer]():

@@ -65,7 +65,7 @@ func containerRules() rules {
 		"ConfigMapEnvSource":    {honour("name optional")},
 		"SecretEnvSource":       {honour("name optional")},
 		"ResourceRequirements":  {honour("limits requests"), refuse("claims", "a device can't be moved to another node")},
-		"ResourceList":          {honour("cpu memory"), ignore("ephemeral-storage", noDiskLimit)},
+		"ResourceList":          {honour("cpu memory"), honour("ephemeral-storage").from(state.LevelWorkloads)},
 		"SecurityContext": {
 			honour("runAsUser runAsGroup runAsNonRoot readOnlyRootFilesystem allowPrivilegeEscalation capabilities seccompProfile"),
 			refuse("privileged", "a privileged container is tied to its node and can't be moved").unless("false"),

@@ -110,7 +110,7 @@ func (su *Supervisor) RunInputs(ctx context.Context, arriving func(uid string) b
 
 // updateInputs updates one pod. done is false if the pod is busy. It holds the lock only to write, so that no move waits for a server.
 func (su *Supervisor) updateInputs(ctx context.Context, p state.Pod) (problem string, done bool) {
-	if !su.takesInputs(p) {
+	if !su.runsHere(p) {
 		return "", false
 	}
 	next, err := su.fetchInputs(ctx, p)
@@ -119,7 +119,7 @@ func (su *Supervisor) updateInputs(ctx context.Context, p state.Pod) (problem st
 			return "", false
 		}
 		defer su.Owner.Unlock(p.UID)
-		if !su.takesInputs(p) {
+		if !su.runsHere(p) {
 			return "", false
 		}
 		err = cmp.Or(su.Runtime.SetInputs(p.UID, *next), err)
@@ -134,8 +134,8 @@ func (su *Supervisor) updateInputs(ctx context.Context, p state.Pod) (problem st
 	return "keeping its last configuration: " + err.Error(), true
 }
 
-// takesInputs reports whether the local copy of a pod is its current one, and stays here.
-func (su *Supervisor) takesInputs(p state.Pod) bool {
+// runsHere reports whether the local copy of a pod is its current one, and stays here.
+func (su *Supervisor) runsHere(p state.Pod) bool {
 	now, ours := su.Owner.Owns(p)
 	startsOver, err := su.Owner.AwaitsStart(now)
 	return ours && now.Epoch == p.Epoch && !now.Deleting && !now.Stopped && !startsOver && err == nil && su.Runtime.Ready(p.UID)

@@ -77,7 +77,10 @@ func (su *Supervisor) startStopped(ctx context.Context, what string, p state.Pod
 	if lost, err := startLost(ctx, p); lost || err != nil {
 		return err
 	}
-	return su.Restart(ctx, p)
+	if err := su.Restart(ctx, p); err != nil {
+		return err
+	}
+	return su.allowExcess(ctx, p)
 }
 
 // EnsureStopped ends the processes that a stopped pod still has, because an earlier agent was interrupted while stopping it.

@@ -50,6 +50,7 @@ type Supervisor struct {
 
 	inputsChecks atomic.Pointer[map[string]inputsCheck] // by UID
 	awaited      sync.Map                               // the UIDs of reserveStart
+	allowances   sync.Map                               // of allowExcess, by UID
 }
 
 var _ driver.Supervisor = (*Supervisor)(nil)

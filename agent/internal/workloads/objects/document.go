@@ -47,7 +47,7 @@ func changedImmutableFields(kind state.ObjectKind, before, after document) (chan
 		fields = append(fields, "immutable", "data", "binaryData")
 	}
 	for _, path := range fields {
-		if !reflect.DeepEqual(before.at(path), after.at(path)) {
+		if was, is := before.at(path), after.at(path); !reflect.DeepEqual(was, is) && (path != "spec.template" || !sameButDiskLimits(was, is)) {
 			changed = append(changed, path)
 		}
 	}

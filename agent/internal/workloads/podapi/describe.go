@@ -77,7 +77,7 @@ func (h *Pods) Describe(p state.Pod) api.Pod {
 	case p.Migration != "":
 		out.Phase = api.PodMigrating
 	case p.Stopped:
-		out.Phase = api.PodStopped
+		out.Phase, out.Reason = api.PodStopped, p.StopReason
 	case errors.Is(err, pod.ErrNotFound) && h.Owner.Busy(p.UID):
 		out.Phase = api.PodPending
 	case h.Teardown.Failure(p.UID) != "":

@@ -114,6 +114,13 @@ func (h *Pods) RunPod(ctx context.Context, manifest []byte, _ string) (api.Pod, 
 	if err != nil {
 		return api.Pod{}, err
 	}
+	v, err := h.Reader.View(ctx, "running pod "+m.Name())
+	if err != nil {
+		return api.Pod{}, err
+	}
+	if m, err = pod.ParseManifestAt(manifest, v.FeatureLevel()); err != nil {
+		return api.Pod{}, err
+	}
 	p, err := h.Supervisor.Create(ctx, m)
 	if err != nil {
 		return api.Pod{}, err
