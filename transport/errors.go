@@ -87,7 +87,8 @@ func explain(err error) string {
 	case errors.As(err, &shake):
 		return fmt.Sprintf("no answer within %v", dialTimeout)
 	case errors.As(err, &reset):
-		return "its agent was restarted"
+		// It has forgotten the connection, and does not say why.
+		return fmt.Sprintf("its agent was restarted, or had heard nothing for %v", idleTimeout)
 	case errors.As(err, &app) && app.ErrorMessage != "":
 		return app.ErrorMessage
 	case errors.As(err, &tls) && tls.ErrorCode.IsCryptoError() && tls.Remote:
