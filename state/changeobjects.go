@@ -51,6 +51,11 @@ type StatusChange struct {
 func (ChangeObjects) Kind() Kind { return KindChangeObjects }
 
 func (c ChangeObjects) requires() (FeatureLevel, string) {
+	for _, o := range c.Put {
+		if o.Kind == ObjectNamespace || o.Kind == ObjectBudget {
+			return LevelWorkloads, "a " + string(o.Kind)
+		}
+	}
 	if c.Resealed {
 		return LevelTrust, "rotating keys"
 	}

@@ -94,6 +94,8 @@ func (e envelope) command() (Command, error) {
 		return strict[ForgetColdMove](e.Body)
 	case KindUseCopy:
 		return strict[UseCopy](e.Body)
+	case KindDisruptPod:
+		return strict[DisruptPod](e.Body)
 	case KindDeleteCopy:
 		return strict[DeleteCopy](e.Body)
 	case KindReportCopy:

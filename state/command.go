@@ -71,6 +71,7 @@ const (
 	KindReportReadiness   Kind = "ReportReadiness"
 	KindSetTrust          Kind = "SetTrust"
 	KindUseCopy           Kind = "UseCopy"
+	KindDisruptPod        Kind = "DisruptPod"
 	KindDeleteCopy        Kind = "DeleteCopy"
 	KindReportCopy        Kind = "ReportCopy"
 	KindFailoverUpdate    Kind = "FailoverUpdate"

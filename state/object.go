@@ -26,12 +26,14 @@ const (
 	ObjectJob           ObjectKind = "Job"
 	ObjectService       ObjectKind = "Service"
 	ObjectNetworkPolicy ObjectKind = "NetworkPolicy"
+	ObjectNamespace     ObjectKind = "Namespace"
+	ObjectBudget        ObjectKind = "PodDisruptionBudget"
 )
 
 // ObjectKinds returns all kinds. Those that a pod may refer to come first.
 func ObjectKinds() []ObjectKind {
 	return []ObjectKind{
-		ObjectConfigMap, ObjectSecret, ObjectClaim, ObjectService, ObjectNetworkPolicy,
+		ObjectNamespace, ObjectConfigMap, ObjectSecret, ObjectClaim, ObjectService, ObjectNetworkPolicy, ObjectBudget,
 		ObjectPod, ObjectDeployment, ObjectStatefulSet, ObjectDaemonSet, ObjectJob,
 	}
 }
@@ -124,7 +126,7 @@ type ObjectStatus struct {
 	Updated   int `json:"updated,omitempty"`
 	Succeeded int `json:"succeeded,omitempty"`
 	Failed    int `json:"failed,omitempty"`
-	// Started and Finished are the times of a Job or of its pod.
+	// Started and Finished are the times of a Job or of its pod. Started of a Deployment is when its change last made progress.
 	Started  time.Time `json:"started,omitzero"`
 	Finished time.Time `json:"finished,omitzero"`
 }

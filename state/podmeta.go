@@ -3,6 +3,8 @@ package state
 import (
 	"cmp"
 	"encoding/json"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // podMeta is what rules know about a pod. It is the only part of a manifest that this package reads, so that rules also match pods
@@ -50,4 +52,14 @@ func (p Pod) meta() podMeta {
 		meta.kubelet, meta.Namespace = true, p.Kubernetes.Namespace
 	}
 	return meta
+}
+
+// PodsIn returns the pods of a namespace of the mesh, sorted by name. A cluster's namespaces are not the mesh's.
+func (v View) PodsIn(namespace string) (pods []Pod) {
+	for name, meta := range table.All(v.t.podMeta) {
+		if meta.Namespace == namespace && !meta.kubelet {
+			pods = append(pods, table.At(v.t.pods, name))
+		}
+	}
+	return pods
 }

@@ -168,6 +168,11 @@ func CheckStep(v View, r RebalanceRequest, step RebalanceStep) error {
 		}
 		moves = append(moves, score.Move{Pod: m.podIndex[pod.Name], From: m.nodeIndex[pod.Node], To: to})
 	}
+	for _, move := range moves {
+		if !m.keepsApart(move.Pod, moves)(m.nodes[move.To]) {
+			return fmt.Errorf("pod %s would join another replica of its workload at %s", m.pods[move.Pod].Name, m.nodes[move.To].Site)
+		}
+	}
 	if _, broken := m.judgeStep(moves); broken != "" {
 		return errors.New(broken)
 	}

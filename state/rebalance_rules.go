@@ -135,7 +135,7 @@ func (s scheduler) partners(t PodTerm) []Pod {
 
 // Filter implements [score.Mesh]. It leaves capacity to the search, and to Accepts the rules that later moves of the step may satisfy.
 func (m *rebalanceMesh) Filter(i int, earlier []score.Move) func(node int) bool {
-	s, checks := m.scheduler(i, earlier), filters()
+	s, checks, apart := m.scheduler(i, earlier), filters(), m.keepsApart(i, earlier)
 	rules := []rule{s.meta.allowedSites}
 	if m.related(i) {
 		rules = slices.Concat(rules, s.siteBounds(), s.antiAffinityRules())
@@ -143,7 +143,7 @@ func (m *rebalanceMesh) Filter(i int, earlier []score.Move) func(node int) bool 
 	return func(node int) bool {
 		m.Spend(nodeWork)
 		n := m.nodes[node]
-		if site, limited := m.onlyTo[s.Pod.UID]; limited && site != n.Site {
+		if site, limited := m.onlyTo[s.Pod.UID]; limited && site != n.Site || !apart(n) {
 			return false
 		}
 		return len(judge(n, rules).against) == 0 && !slices.ContainsFunc(checks, func(f filter) bool { return len(f(s, n, Allocation{})) > 0 })

@@ -66,16 +66,19 @@ type Fit struct {
 	sameSite   bool // as the pod's current node
 	pods       int
 	preference int // see verdict
+	crowding   crowding
+	succeeds   bool // a new pod would take over from an outdated one there
 }
 
 // Schedule chooses a node for a pod. Among the nodes that pass every filter, it prefers the one with the pod's standby, then the
-// one that its placement rules prefer, the highest total score, the pod's current site, fewer pods, and finally the first name.
+// one that its placement rules prefer, the fewest of its replicas, its predecessor's, the highest total score, the pod's current site,
+// fewer pods, and finally the first name.
 // Nodes with an alarm come last. It is deterministic.
 //
 // It only knows the view and the request. The preflight of a move finds out whether the node can really take a running pod.
 func Schedule(v View, r Request) Decision {
 	s := newScheduler(v, r)
-	s.rules, s.seen = s.placementRules(), s.observe()
+	s.rules, s.seen, s.replicas = s.placementRules(), s.observe(), s.countReplicas(s.siblings())
 	s.taken = v.allocations(s.uid(), r.Planned)
 	var d Decision
 	for _, n := range v.candidates(r.To) {
@@ -83,7 +86,8 @@ func Schedule(v View, r Request) Decision {
 	}
 	slices.SortStableFunc(d.Nodes, func(a, b Fit) int {
 		return cmp.Or(trueFirst(a.Fits, b.Fits), trueFirst(b.alarmed, a.alarmed), trueFirst(a.hasStandby, b.hasStandby),
-			b.preference-a.preference, cmp.Compare(b.Total(), a.Total()), trueFirst(a.sameSite, b.sameSite), a.pods-b.pods)
+			b.preference-a.preference, a.crowding.compare(b.crowding), trueFirst(a.succeeds, b.succeeds),
+			cmp.Compare(b.Total(), a.Total()), trueFirst(a.sameSite, b.sameSite), a.pods-b.pods)
 	})
 	if len(d.Nodes) > 0 && d.Nodes[0].Fits {
 		d.Node = d.Nodes[0].Node
@@ -112,6 +116,7 @@ type scheduler struct {
 	from  Node                  // the pod's current node; zero for a new pod
 	taken map[string]Allocation // by node, without the pod
 
+	replicas     replicas
 	knownDomains map[string]map[string]string // caches domains, unless it is nil
 }
 
@@ -163,6 +168,10 @@ func (s scheduler) fit(n Node) Fit {
 	f.Score, f.Reasons = freeShare(n, taken)
 	f.Terms = s.terms(n, taken)
 	f.preference, f.Reasons = ruled.points, append(f.Reasons, ruled.notes...)
+	if f.crowding = s.replicas.at(n); f.crowding.site > 0 {
+		f.Reasons = append(f.Reasons, f.crowding.String())
+	}
+	f.succeeds = s.Pod == nil && s.replicas.outgoing[n.Name]
 	if f.alarmed = n.Alarmed(); f.alarmed {
 		f.Reasons = append(f.Reasons, "it has an alarm")
 	}

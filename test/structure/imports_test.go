@@ -27,7 +27,7 @@ var importRules = []importRule{
 	{dir: "internal/task"},
 	{dir: "internal/traceid"},
 	{dir: "internal/yamlfile", thirdParty: []string{"go.yaml.in/yaml/v3"}},
-	{dir: "internal/manifest/schema", thirdParty: []string{"k8s.io/api/", "k8s.io/apimachinery/", "sigs.k8s.io/json"}},
+	{dir: "internal/manifest/schema", module: []string{"state$"}, thirdParty: []string{"k8s.io/api/", "k8s.io/apimachinery/", "sigs.k8s.io/json"}},
 	{dir: "internal/manifest", module: []string{"agent/api", "agent/pod$", "state$"}, thirdParty: []string{"k8s.io/api/", "k8s.io/apimachinery/"}},
 	{dir: "internal/logs", thirdParty: []string{"github.com/coreos/go-systemd/"}},
 	{dir: "internal/inet", thirdParty: []string{"golang.org/x/sys"}},
@@ -79,7 +79,7 @@ func (r importRule) fit(dir string) string {
 func (r importRule) allows(own, path string, test bool) bool {
 	local, isLocal := strings.CutPrefix(path, module+"/")
 	switch {
-	case test && (local == "test/isolation" || local == "test/volatile" || local == "test/fixture" || local == "test/bird"): // what a test runs on, whatever it tests
+	case test && (local == "test/isolation" || local == "test/volatile" || local == "test/fixture" || local == "test/bird" || local == "test/lab" || local == "test/kubelab"): // what a test runs on, whatever it tests
 		return true
 	case local == "internal/bounded", local == "internal/task", local == "internal/units", local == "internal/yamlfile", local == "internal/inodes", local == "internal/inet", local == "internal/runc", local == "internal/traceid", local == "internal/logs":
 		return true

@@ -77,6 +77,7 @@ func commandRules() map[state.Kind]Rule[state.Command] {
 		state.KindUseCopy:           {},
 		state.KindNameImage:         {},
 		state.KindForgetImage:       {},
+		state.KindDisruptPod:        {},
 		state.KindGrantPermit:       {},
 		state.KindLabelNode:         {},
 		state.KindEvacuate:          {},
