@@ -113,7 +113,7 @@ func (r *placementReader) podTerm(at string, t corev1.PodAffinityTerm, anti bool
 	if t.NamespaceSelector != nil {
 		s := r.selector(at+".namespaceSelector", t.NamespaceSelector)
 		if slices.ContainsFunc(s, func(x state.Requirement) bool { return x.Key != state.LabelNamespace }) {
-			r.errs.add(at+".namespaceSelector", "a namespace has only the label %s: select by that, or list the namespaces", state.LabelNamespace)
+			r.errs.add(at+".namespaceSelector", "affinity can select a namespace only by the label %s: select by that, or list the namespaces", state.LabelNamespace)
 		}
 		term.Namespaces = append(term.Namespaces, s)
 	} else if len(t.Namespaces) == 0 {

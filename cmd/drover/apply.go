@@ -132,5 +132,8 @@ func (c *cli) printChanges(changes []*droverv1.ObjectChange, notices []string, s
 
 // objectName returns "deployment/web", or "deployment/web.shop" in the namespace shop.
 func objectName(ref *droverv1.ObjectRef) string {
+	if ref.GetKind() == "Namespace" {
+		return ui.Printable("namespace/"+ref.GetName(), ' ')
+	}
 	return ui.Printable(strings.ToLower(ref.GetKind())+"/"+state.QualifiedName(ref.GetNamespace(), ref.GetName()), ' ')
 }

@@ -30,6 +30,7 @@ func objectKinds() []objectKind {
 		{"ConfigMap", []string{"configmaps", "cm"}}, {"Secret", []string{"secrets"}},
 		{"PersistentVolumeClaim", []string{"persistentvolumeclaims", "pvc"}},
 		{"Service", []string{"services", "svc"}}, {"NetworkPolicy", []string{"networkpolicies", "netpol"}},
+		{"PodDisruptionBudget", []string{"poddisruptionbudgets", "pdb"}}, {"Namespace", []string{"namespaces", "ns"}},
 	}
 }
 
@@ -64,7 +65,7 @@ func (c *cli) addObjectKinds(get, remove *cobra.Command) {
 				for _, name := range args {
 					refs = append(refs, &droverv1.ObjectRef{Kind: kind.name, Namespace: c.namespace, Name: name})
 				}
-				return c.deleteObjects(ctx, client, refs, ignoreMissing)
+				return c.deleteObjects(ctx, client, refs, func(string) bool { return ignoreMissing })
 			}),
 		}
 		deleteFlags(del)
@@ -79,7 +80,9 @@ func (c *cli) addObjectKinds(get, remove *cobra.Command) {
 		if err != nil {
 			return err
 		}
-		return c.deleteObjects(ctx, client, refsOf(set), ignoreMissing)
+		return c.deleteObjects(ctx, client, refsOf(set), func(kind string) bool {
+			return ignoreMissing || kind == "Namespace" || kind == "PodDisruptionBudget" // apply may have ignored them
+		})
 	})
 	remove.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
@@ -92,7 +95,7 @@ func (c *cli) addObjectKinds(get, remove *cobra.Command) {
 	}
 }
 
-func (c *cli) deleteObjects(ctx context.Context, client *api.Client, refs []*droverv1.ObjectRef, ignoreMissing bool) error {
+func (c *cli) deleteObjects(ctx context.Context, client *api.Client, refs []*droverv1.ObjectRef, mayLack func(kind string) bool) error {
 	resp, err := client.DeleteObjects(ctx, &droverv1.DeleteObjectsRequest{Objects: refs})
 	if err != nil {
 		return err
@@ -108,15 +111,20 @@ func (c *cli) deleteObjects(ctx context.Context, client *api.Client, refs []*dro
 			}
 		}
 		if change.GetAction() == api.ObjectNotFound {
-			missing = append(missing, objectName(ref))
+			if !mayLack(ref.GetKind()) {
+				missing = append(missing, objectName(ref))
+			}
 			continue
 		}
 		deleted = append(deleted, change)
+		if ref.GetKind() == "Namespace" {
+			notices = append(notices, fmt.Sprintf("deleting namespace %s deletes no object in it, and it keeps its labels while it has pods or workloads", ref.GetName()))
+		}
 		if ref.GetKind() == "PersistentVolumeClaim" {
 			notices = append(notices, fmt.Sprintf("if a pod has used claim %s, its data is kept until you run drover volume rm %[1]s", name))
 		}
 	}
-	if err := c.printChanges(deleted, notices, ""); err != nil || len(missing) == 0 || ignoreMissing {
+	if err := c.printChanges(deleted, notices, ""); err != nil || len(missing) == 0 {
 		return err
 	}
 	return api.Errorf(api.NotFound, "", "not found: %s", strings.Join(missing, ", "))
@@ -166,8 +174,12 @@ func (c *cli) getObjects(ctx context.Context, client *api.Client, kind, name str
 }
 
 // kubernetesStatus returns a workload's counts under Kubernetes' names, so that the output is a valid manifest.
-func kubernetesStatus(kind string, s *droverv1.ObjectStatus) map[string]int64 {
+func kubernetesStatus(kind string, s *droverv1.ObjectStatus) any {
 	switch kind {
+	case "Namespace":
+		return map[string]string{"phase": s.GetPhase()}
+	case "PodDisruptionBudget":
+		return map[string]int64{"currentHealthy": s.GetReady(), "desiredHealthy": s.GetDesired(), "disruptionsAllowed": max(0, s.GetReady()-s.GetDesired())}
 	case "Job":
 		return map[string]int64{"succeeded": s.GetSucceeded(), "failed": s.GetFailed()}
 	case "DaemonSet":
@@ -197,18 +209,27 @@ func (c *cli) objectTable(w io.Writer, kind string, objects []*droverv1.StoredOb
 		case kind == "NetworkPolicy":
 			p := o.GetPolicy()
 			return []string{"POD-SELECTOR", "PODS", "AGE", "REASON"}, []string{p.GetPodSelector(), fmt.Sprint(p.GetPods()), age, p.GetReason()}
+		case kind == "PodDisruptionBudget":
+			return []string{"READY", "NEEDED", "ALLOWED-DISRUPTIONS", "AGE"},
+				[]string{fmt.Sprint(s.GetReady()), fmt.Sprint(s.GetDesired()), fmt.Sprint(max(0, s.GetReady()-s.GetDesired())), age}
+		case kind == "Namespace":
+			return []string{"STATUS", "AGE"}, []string{s.GetPhase(), age}
 		case kind == "ConfigMap" || kind == "Secret":
 			return []string{"AGE", "KEYS"}, []string{age, strings.Join(o.GetKeys(), ",")}
 		}
 		return []string{"AGE"}, []string{age}
 	}
 	var rows [][]string
+	first := 0
+	if kind == "Namespace" {
+		first = 1
+	}
 	for _, o := range objects {
 		_, cells := columns(o)
-		rows = append(rows, append([]string{o.GetObject().GetNamespace(), o.GetObject().GetName()}, cells...))
+		rows = append(rows, append([]string{o.GetObject().GetNamespace(), o.GetObject().GetName()}, cells...)[first:])
 	}
 	headings, _ := columns(nil)
-	return ui.Table(w, append([]string{"NAMESPACE", "NAME"}, headings...), rows)
+	return ui.Table(w, append([]string{"NAMESPACE", "NAME"}, headings...)[first:], rows)
 }
 
 func (c *cli) scaleCommand() *cobra.Command {

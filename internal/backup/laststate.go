@@ -149,7 +149,7 @@ func (s *Service) essentials(v state.View) []string {
 			all = append(all, fmt.Sprint(p.Node, p.UID, p.Object, p.Node != self.Name && v.PodReady(p.UID)))
 		}
 	}
-	for _, kind := range []state.ObjectKind{state.ObjectService, state.ObjectNetworkPolicy, state.ObjectConfigMap, state.ObjectSecret} {
+	for _, kind := range []state.ObjectKind{state.ObjectNamespace, state.ObjectService, state.ObjectNetworkPolicy, state.ObjectConfigMap, state.ObjectSecret} {
 		for _, o := range v.Objects(kind) {
 			all = append(all, fmt.Sprint(o.Version()))
 		}

@@ -180,7 +180,11 @@ func (r *reader) object(doc yamlfile.Document) error {
 	if result.Object != nil {
 		r.add(doc, result.Object, &v)
 	}
-	for _, n := range result.Notices {
+	if kind := doc.Text("kind"); lenient(kind) && len(result.Problems) == 0 && len(v.problems) > 0 {
+		why := doc.Errorf(v.problems[0].Field, "%s", v.problems[0].Reason).Error()
+		v = validator{notices: []schema.Notice{{Name: "an invalid " + kind, Outcome: "ignored", Why: why}}}
+	}
+	for _, n := range slices.Concat(result.Notices, v.notices) {
 		if !slices.Contains(r.notices, n) {
 			r.notices = append(r.notices, n)
 		}
@@ -201,10 +205,13 @@ func (r *reader) object(doc yamlfile.Document) error {
 
 func (r *reader) add(doc yamlfile.Document, object metav1.Object, v *validator) {
 	namespace := cmp.Or(object.GetNamespace(), r.namespace, metav1.NamespaceDefault)
-	if r.namespace != "" && namespace != r.namespace {
+	object.SetNamespace(namespace)
+	if doc.Text("kind") == string(state.ObjectNamespace) {
+		namespace = object.GetName()
+		object.SetNamespace("")
+	} else if r.namespace != "" && namespace != r.namespace {
 		v.failf("metadata.namespace", "%s differs from the requested namespace %s", yamlfile.Quote(namespace), yamlfile.Quote(r.namespace))
 	}
-	object.SetNamespace(namespace)
 	if v.object(object); len(v.problems) > 0 {
 		return
 	}
@@ -216,6 +223,8 @@ func (r *reader) add(doc yamlfile.Document, object metav1.Object, v *validator) 
 		v.failf("", "%v", err)
 	case len(data) > MaxObjectSize:
 		v.failf("", "the object is larger than the limit of %d KiB", MaxObjectSize>>10)
+	case twice && lenient(o.Kind): // the last one counts, as with kubectl
+		r.objects[slices.IndexFunc(r.objects, func(x Object) bool { return [3]string{x.Kind, x.Namespace, x.Name} == key })] = o
 	case twice:
 		v.failf("metadata.name", "the %s %s is defined twice, first at %s:%d", o.Kind, o.Name, first.File, first.Line)
 	default:

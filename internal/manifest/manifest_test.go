@@ -11,6 +11,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/drover-mesh/drover/state"
 	corev1 "k8s.io/api/core/v1"
 )
 
@@ -90,7 +92,7 @@ func TestWhatAClusterAddedIsDropped(t *testing.T) {
 	set := parse(t, sample(t, "manifests/kubectl-get-pod.yaml"))
 	for _, gone := range []string{"nodeName", "uid", "ownerReferences", "serviceAccountName", "terminationMessagePath"} {
 		assert.NotContains(t, string(set.Objects[0].JSON), gone)
-		assert.Contains(t, set.Notices[0], gone)
+		assert.Contains(t, strings.Join(set.Notices, "\n"), gone)
 	}
 	assert.NotRegexp(t, "kube-api-access|Running", string(set.Objects[0].JSON))
 	assert.Contains(t, string(parse(t, podWith("\n  nodeName: ams")).Objects[0].JSON), `"nodeName":"ams"`)
@@ -101,7 +103,7 @@ func TestOneNoticeForEachReason(t *testing.T) {
 	set := parse(t, podWith("\n  dnsPolicy: ClusterFirst\n  serviceAccountName: a"), object("v1", "ServiceAccount", ""),
 		object("v1", "Service", "spec: {clusterIP: None}"), object("networking.k8s.io/v1", "NetworkPolicy", ""))
 	assert.Equal(t, []string{
-		"ignored: serviceAccountName, ServiceAccount (meaningless without a Kubernetes cluster)",
+		"ignored: serviceAccountName, ServiceAccount (pods get no token for a Kubernetes API, and only their own imagePullSecrets)",
 	}, set.Notices)
 }
 
@@ -112,8 +114,11 @@ func TestNamespaceSelectorsWithOtherLabelsGetANotice(t *testing.T) {
 		"{matchLabels: {team: a}}":                                  1,
 		"{matchExpressions: [{key: team, operator: DoesNotExist}]}": 1,
 	} {
-		set := parse(t, object("networking.k8s.io/v1", "NetworkPolicy", "spec: {ingress: [{from: [{namespaceSelector: "+selector+"}]}]}"))
+		policy := object("networking.k8s.io/v1", "NetworkPolicy", "spec: {ingress: [{from: [{namespaceSelector: "+selector+"}]}]}")
+		set, err := ParseAt(files(policy), "", state.LevelCopies)
+		require.NoError(t, err)
 		assert.Len(t, set.Notices, want, selector)
+		assert.Empty(t, parse(t, policy).Notices)
 	}
 }
 

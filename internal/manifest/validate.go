@@ -12,6 +12,7 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
+	policyv1 "k8s.io/api/policy/v1"
 	"k8s.io/apimachinery/pkg/api/validate/content"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
@@ -21,7 +22,10 @@ import (
 )
 
 // validator checks the values of one object. The API server's own checks are not available as a library.
-type validator struct{ problems []schema.Problem }
+type validator struct {
+	problems []schema.Problem
+	notices  []schema.Notice
+}
 
 func (v *validator) failf(at, format string, args ...any) {
 	if len(v.problems) < schema.MaxProblems {
@@ -50,6 +54,12 @@ func (v *validator) object(object metav1.Object) {
 	case *corev1.Pod:
 		v.pod("", o)
 		return
+	case *corev1.Namespace: // an invalid label must not cost it the others
+		o.APIVersion = "v1"
+		v.check("metadata.name", validation.IsDNS1123Label(o.Name))
+		return
+	case *policyv1.PodDisruptionBudget:
+		v.budget(o)
 	case *corev1.ConfigMap:
 		v.configMap(o)
 	case *corev1.Secret:

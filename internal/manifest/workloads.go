@@ -97,11 +97,19 @@ func (v *validator) replicated(s *metav1.LabelSelector, t *corev1.PodTemplateSpe
 func (v *validator) deployment(d *appsv1.Deployment) {
 	v.replicated(d.Spec.Selector, &d.Spec.Template, d.Spec.Replicas, d.Spec.MinReadySeconds)
 	oneOf(v, "spec.strategy.type", d.Spec.Strategy.Type, "RollingUpdate", "Recreate")
+	if r := d.Spec.Strategy.RollingUpdate; r != nil {
+		v.share("maxSurge", &r.MaxSurge)
+		v.share("maxUnavailable", &r.MaxUnavailable)
+	}
 }
 
 func (v *validator) daemonSet(d *appsv1.DaemonSet) {
 	v.replicated(d.Spec.Selector, &d.Spec.Template, nil, d.Spec.MinReadySeconds)
 	oneOf(v, "spec.updateStrategy.type", d.Spec.UpdateStrategy.Type, "RollingUpdate", "OnDelete")
+	if r := d.Spec.UpdateStrategy.RollingUpdate; r != nil {
+		v.share("maxSurge", &r.MaxSurge)
+		v.share("maxUnavailable", &r.MaxUnavailable)
+	}
 }
 
 func (v *validator) statefulSet(s *appsv1.StatefulSet) {
@@ -131,6 +139,7 @@ func (v *validator) statefulSet(s *appsv1.StatefulSet) {
 	oneOf(v, "spec.updateStrategy.type", spec.UpdateStrategy.Type, "RollingUpdate", "OnDelete")
 	if rolling := spec.UpdateStrategy.RollingUpdate; rolling != nil {
 		within(v, "spec.updateStrategy.rollingUpdate.partition", rolling.Partition, math.MaxInt32)
+		v.share("maxUnavailable", &rolling.MaxUnavailable)
 	}
 	if spec.Ordinals != nil {
 		within(v, "spec.ordinals.start", &spec.Ordinals.Start, MaxReplicas)

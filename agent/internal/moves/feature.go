@@ -62,7 +62,10 @@ func New(
 		Node: n, Driver: local.Driver, Idle: local.Supervisor.Idle, Files: carry.Files, Images: carry.Images, Owner: keep.Owner, Proposer: m.Proposer,
 		Quota: quota, Teardown: keep.Teardown, Peers: m.Peers, Transport: m.Transport, Events: env.Events, Log: env.LogFor("migrate"),
 	}
-	restarts := &restart.Mover{Node: n, Tasks: env.Tasks, Host: restart.Hosts(n.Name, applied.Pods, m.Peers), Cold: f.Cold, View: m.Quorum.View, Events: env.Events}
+	restarts := &restart.Mover{
+		Node: n, Tasks: env.Tasks, Host: restart.Hosts(n.Name, applied.Pods, m.Peers), Cold: f.Cold, View: m.Quorum.View, Events: env.Events,
+		Commit: m.Proposer.Commit, Readiness: m.Readiness,
+	}
 	f.Migrations = &Migrations{
 		Node: n, Events: env.Events, Moves: f.Live, Quorum: m.Quorum, Reader: m.Reader, Readiness: m.Readiness, Measurer: measured.Measurer,
 		Kubernetes: kubelet.Drills, Restarts: restarts,

@@ -10,6 +10,7 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/node/events"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -56,6 +57,7 @@ func (c *Controller) Run(ctx context.Context) {
 	var loops sync.WaitGroup
 	loops.Go(func() { newPlacer(c).run(ctx) })
 	loops.Go(func() { c.runWorkloads(ctx) })
+	loops.Go(func() { task.Loop{Wake: task.On(c.State.Watch(ctx)), Rest: pollInterval}.Run(ctx, c.dropNamespaces) })
 	loops.Wait()
 }
 

@@ -25,7 +25,7 @@ type Feature struct {
 // New builds the API for pods and objects, and the leader's controllers.
 func New(env feature.Env, m mesh.Feature, keys trust.Feature, measured measure.Feature, keep custody.Feature, local pods.Feature, saved failover.Feature) (f Feature) {
 	self := env.Node.Name
-	f.Objects = &objects.Service{State: m.LastKnown, Proposer: m.Proposer, Reader: m.Reader, Seal: keys.Secrets.Seal, Lost: m.Gossip.Lost}
+	f.Objects = &objects.Service{State: m.LastKnown, Proposer: m.Proposer, Reader: m.Reader, Readiness: m.Readiness, Seal: keys.Secrets.Seal, Lost: m.Gossip.Lost}
 	f.Pods = &podapi.Pods{
 		Node: env.Node, Runtime: local.Runtime, Fence: keep.Fence, Owner: keep.Owner, Probes: local.Probes, Proposer: m.Proposer, State: m.LastKnown, Reader: m.Reader,
 		Readiness: m.Readiness, Measurer: measured.Measurer, Recovery: saved.Recovery, Standbys: saved.Standbys, Supervisor: local.Supervisor, Teardown: keep.Teardown,

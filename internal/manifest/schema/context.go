@@ -9,6 +9,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/drover-mesh/drover/state"
 )
 
 // member returns a member of a JSON object, or the zero value if either has another type. walk reports wrong types.
@@ -35,7 +37,7 @@ func (d *decoder) dropByContext(fields map[string]any, t reflect.Type) {
 		delete(member[map[string]any](fields, "annotations"), corev1.LastAppliedConfigAnnotation)
 		for key := range member[map[string]any](fields, "annotations") {
 			if strings.HasPrefix(key, "container.apparmor.security.beta.kubernetes.io/") { // not refused: stored pods may have it
-				d.notice("AppArmor annotations", stored, noLSM)
+				d.notice("AppArmor annotations", stored, "no AppArmor profile confines the containers")
 			}
 		}
 	case reflect.TypeFor[corev1.EmptyDirVolumeSource]():
@@ -47,7 +49,9 @@ func (d *decoder) dropByContext(fields map[string]any, t reflect.Type) {
 	case reflect.TypeFor[corev1.PodSpec]():
 		d.dropToken(fields)
 	case reflect.TypeFor[networkingv1.NetworkPolicyPeer]():
-		d.noticeNamespaceLabels(fields["namespaceSelector"])
+		if d.level < state.LevelWorkloads {
+			d.noticeNamespaceLabels(fields["namespaceSelector"])
+		}
 	}
 }
 
@@ -58,7 +62,7 @@ func (d *decoder) noticeNamespaceLabels(selector any) {
 		keys = append(keys, member[string](requirement, "key"))
 	}
 	if slices.ContainsFunc(keys, func(key string) bool { return key != corev1.LabelMetadataName }) {
-		d.notice("labels of namespaces", ignored, "a namespaceSelector finds only the label "+corev1.LabelMetadataName+"; select by that")
+		d.notice("labels of namespaces", ignored, "a namespaceSelector finds only the label "+corev1.LabelMetadataName+"; select by that, or run drover mesh upgrade")
 	}
 }
 
@@ -82,5 +86,5 @@ func (d *decoder) dropToken(spec map[string]any) {
 			container["volumeMounts"] = slices.DeleteFunc(mounts, func(m any) bool { return member[string](m, "name") == name })
 		}
 	}
-	d.notice("the service account's token volume", ignored, noCluster)
+	d.notice("the service account's token volume", ignored, noAccount)
 }

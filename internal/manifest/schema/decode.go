@@ -94,7 +94,7 @@ func (d *decoder) kind(apiVersion, name string) (kind, bool) {
 		d.failf("kind", "%s is not supported: %s", yamlfile.Quote(name), advice)
 	case k.class == refused:
 		d.failf("kind", "%s is not supported: %s", name, k.why)
-	case apiVersion != k.apiVersion && (k.class != ignored || apiVersion != k.apiVersion+"beta1"):
+	case apiVersion != k.apiVersion && (k.class != ignored && k.since == 0 || apiVersion != k.apiVersion+"beta1"):
 		d.failf("apiVersion", "want %s for a %s, not %s", k.apiVersion, name, yamlfile.Quote(apiVersion))
 	case k.class != honoured:
 		d.notice(name, k.class, k.why)

@@ -11,14 +11,19 @@ import (
 	rbacv1 "k8s.io/api/rbac/v1"
 	schedulingv1 "k8s.io/api/scheduling/v1"
 	storagev1 "k8s.io/api/storage/v1"
+
+	"github.com/drover-mesh/drover/state"
 )
 
 // Reasons that several rules share. All that has the same reason appears in one notice.
 const (
-	noCluster   = "meaningless without a Kubernetes cluster"
-	noDiskLimit = "disk usage is not limited"
-	oneAtATime  = "an update replaces one pod at a time, and stops it before its successor starts"
-	noLSM       = "AppArmor and SELinux are not set up for pods here"
+	noCluster      = "meaningless without a Kubernetes cluster"
+	noDiskLimit    = "a volume may grow until its node's disk is full"
+	noAccount      = "pods get no token for a Kubernetes API, and only their own imagePullSecrets"
+	noPriority     = "a pod that doesn't fit waits, and never displaces another"
+	noStorageClass = "a volume is a directory on its node's disk, without replication or encryption"
+	noHistory      = "earlier templates are not kept: to go back, apply the earlier manifest"
+	noLSM          = "AppArmor and SELinux are not set up for pods here"
 )
 
 type kind struct {
@@ -30,6 +35,11 @@ type kind struct {
 func kindOf[T any](apiVersion string, c class, why string) kind {
 	t := reflect.TypeFor[T]()
 	return kind{rule{class: c, names: t.Name(), why: why}, apiVersion, t}
+}
+
+func (k kind) from(level state.FeatureLevel) kind {
+	k.since = level
+	return k
 }
 
 func kinds() []kind {
@@ -45,15 +55,15 @@ func kinds() []kind {
 		kindOf[batchv1.Job]("batch/v1", honoured, ""),
 		kindOf[corev1.Service]("v1", honoured, ""),
 		kindOf[networkingv1.NetworkPolicy]("networking.k8s.io/v1", honoured, ""),
-		kindOf[corev1.Namespace]("v1", ignored, "a namespace needs no object here, and its only label is kubernetes.io/metadata.name"),
-		kindOf[corev1.ServiceAccount]("v1", ignored, noCluster),
+		kindOf[corev1.Namespace]("v1", honoured, "").from(state.LevelWorkloads),
+		kindOf[policyv1.PodDisruptionBudget]("policy/v1", honoured, "").from(state.LevelWorkloads),
+		kindOf[corev1.ServiceAccount]("v1", ignored, noAccount),
 		kindOf[rbacv1.Role](rbac, ignored, noCluster),
 		kindOf[rbacv1.RoleBinding](rbac, ignored, noCluster),
 		kindOf[rbacv1.ClusterRole](rbac, ignored, noCluster),
 		kindOf[rbacv1.ClusterRoleBinding](rbac, ignored, noCluster),
-		kindOf[policyv1.PodDisruptionBudget]("policy/v1", ignored, noCluster),
-		kindOf[storagev1.StorageClass]("storage.k8s.io/v1", ignored, noCluster),
-		kindOf[schedulingv1.PriorityClass]("scheduling.k8s.io/v1", ignored, noCluster),
+		kindOf[storagev1.StorageClass]("storage.k8s.io/v1", ignored, noStorageClass),
+		kindOf[schedulingv1.PriorityClass]("scheduling.k8s.io/v1", ignored, noPriority),
 		{rule: refuse("ReplicaSet ReplicationController", "use a Deployment")},
 		{rule: refuse("CronJob", "apply a Job from cron or a systemd timer")},
 		{rule: refuse("HorizontalPodAutoscaler", "set replicas, or use drover scale")},
@@ -67,47 +77,55 @@ func kinds() []kind {
 
 func objectRules() rules {
 	withSpec := []rule{honour("apiVersion kind metadata spec"), ignore("status", noCluster)}
-	strategy := []rule{honour("type"), ignore("rollingUpdate", oneAtATime)}
+	strategy := []rule{honour("type"), honour("rollingUpdate").from(state.LevelWorkloads)}
+	rolling := []rule{honour("maxSurge maxUnavailable")}
 	return rules{
 		"Pod": withSpec, "PersistentVolumeClaim": withSpec, "Service": withSpec,
 		"Deployment": withSpec, "StatefulSet": withSpec, "DaemonSet": withSpec, "Job": withSpec,
-		"ConfigMap": {honour("apiVersion kind metadata data binaryData immutable")},
-		"Secret":    {honour("apiVersion kind metadata data stringData type immutable")},
+		"RollingUpdateDeployment": rolling, "RollingUpdateDaemonSet": rolling,
+		"Namespace":               {honour("apiVersion kind metadata"), ignore("spec status", noCluster)},
+		"PodDisruptionBudget":     withSpec,
+		"PodDisruptionBudgetSpec": {honour("selector minAvailable maxUnavailable unhealthyPodEvictionPolicy")},
+		"ConfigMap":               {honour("apiVersion kind metadata data binaryData immutable")},
+		"Secret":                  {honour("apiVersion kind metadata data stringData type immutable")},
 		"ObjectMeta": {
 			honour("name namespace labels annotations"),
 			ignore("generateName selfLink uid resourceVersion generation creationTimestamp deletionTimestamp "+
-				"deletionGracePeriodSeconds ownerReferences finalizers managedFields", noCluster),
+				"deletionGracePeriodSeconds managedFields", noCluster),
+			ignore("ownerReferences finalizers", "an object is deleted when you delete it, and only then"),
 		},
 		"PersistentVolumeClaimSpec": {
 			honour("accessModes"),
 			ignore("resources", noDiskLimit),
-			ignore("storageClassName volumeAttributesClassName", noCluster),
+			ignore("storageClassName volumeAttributesClassName", noStorageClass),
 			refuse("volumeName selector dataSource dataSourceRef", "a claim creates its own, empty volume"),
 			refuse("volumeMode", "a device can't be moved to another node").unless("Filesystem"),
 		},
 		"PodTemplateSpec": {honour("metadata spec")},
 		"DeploymentSpec": {
 			honour("replicas selector template strategy minReadySeconds paused"),
-			ignore("revisionHistoryLimit progressDeadlineSeconds", noCluster),
+			honour("progressDeadlineSeconds").from(state.LevelWorkloads),
+			ignore("revisionHistoryLimit", noHistory),
 		},
 		"DeploymentStrategy": strategy,
 		"StatefulSetSpec": {
 			honour("replicas selector template volumeClaimTemplates podManagementPolicy updateStrategy minReadySeconds " +
 				"ordinals persistentVolumeClaimRetentionPolicy"),
 			honour("serviceName"),
-			ignore("revisionHistoryLimit", noCluster),
+			ignore("revisionHistoryLimit", noHistory),
 		},
 		"StatefulSetOrdinals":              {honour("start")},
 		"StatefulSetUpdateStrategy":        {honour("type rollingUpdate")},
-		"RollingUpdateStatefulSetStrategy": {honour("partition"), ignore("maxUnavailable", oneAtATime)},
+		"RollingUpdateStatefulSetStrategy": {honour("partition"), honour("maxUnavailable").from(state.LevelWorkloads)},
 		"StatefulSetPersistentVolumeClaimRetentionPolicy": {
 			refuse("whenDeleted whenScaled", "claims stay until you delete them").unless("Retain"),
 		},
-		"DaemonSetSpec":           {honour("selector template updateStrategy minReadySeconds"), ignore("revisionHistoryLimit", noCluster)},
+		"DaemonSetSpec":           {honour("selector template updateStrategy minReadySeconds"), ignore("revisionHistoryLimit", noHistory)},
 		"DaemonSetUpdateStrategy": strategy,
 		"JobSpec": {
 			honour("template parallelism completions backoffLimit activeDeadlineSeconds suspend ttlSecondsAfterFinished completionMode"),
-			ignore("selector manualSelector podReplacementPolicy", noCluster),
+			honour("podReplacementPolicy").from(state.LevelWorkloads),
+			ignore("selector manualSelector", "a Job counts only the pods that it has made"),
 			refuse("podFailurePolicy successPolicy backoffLimitPerIndex maxFailedIndexes", "only completions and backoffLimit decide a Job's result"),
 			refuse("managedBy scheduling", ""),
 		},

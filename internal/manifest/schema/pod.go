@@ -7,9 +7,10 @@ func podRules() rules {
 		"PodSpec": {
 			honour("containers initContainers volumes restartPolicy terminationGracePeriodSeconds securityContext imagePullSecrets " +
 				"hostname subdomain hostAliases dnsPolicy dnsConfig os nodeName nodeSelector affinity tolerations topologySpreadConstraints"),
-			ignore("serviceAccountName serviceAccount priorityClassName priority preemptionPolicy", noCluster),
-			ignore("automountServiceAccountToken", noCluster).unless("false"),
 			honour("enableServiceLinks").byDefault("true").from(state.LevelWorkloads).unless("false"),
+			ignore("priorityClassName priority preemptionPolicy", noPriority),
+			ignore("serviceAccountName serviceAccount", noAccount),
+			ignore("automountServiceAccountToken", noAccount).unless("false"),
 			refuse("schedulerName", "drover places pods itself").unless("default-scheduler"),
 			refuse("runtimeClassName overhead", "all pods run under runc"),
 			refuse("setHostnameAsFQDN", "a pod's host name has no domain").unless("false"),
@@ -44,7 +45,7 @@ func containerRules() rules {
 			honour("name image imagePullPolicy command args workingDir env envFrom ports resources securityContext volumeMounts " +
 				"startupProbe livenessProbe readinessProbe lifecycle"),
 			honour("restartPolicy").outside("spec.containers", "these containers follow the pod's restartPolicy; list a sidecar under initContainers"),
-			ignore("terminationMessagePath terminationMessagePolicy", noCluster),
+			ignore("terminationMessagePath terminationMessagePolicy", "the file is neither created nor read: see drover pod logs"),
 			ignore("resizePolicy", "a change of resources replaces the pod"),
 			refuse("volumeDevices", "a device can't be moved to another node"),
 			refuse("stdin stdinOnce tty", "").unless("false"),
@@ -135,7 +136,7 @@ func placementRules() rules {
 		"PodAffinityTerm":          {honour("labelSelector topologyKey namespaces namespaceSelector matchLabelKeys mismatchLabelKeys")},
 		"LabelSelector":            {honour("matchLabels matchExpressions")},
 		"LabelSelectorRequirement": {honour("key operator values")},
-		"Toleration":               {honour("key operator value effect"), ignore("tolerationSeconds", "a taint never evicts a running pod")},
+		"Toleration":               {honour("key operator value effect"), ignore("tolerationSeconds", "a taint never evicts a running pod, and a lost node's pods get substitutes after 2 minutes")},
 		"TopologySpreadConstraint": {
 			honour("maxSkew topologyKey whenUnsatisfiable labelSelector matchLabelKeys minDomains nodeAffinityPolicy nodeTaintsPolicy"),
 		},

@@ -134,6 +134,9 @@ func (s scope) apply(req *droverv1.ApplyObjectsRequest) error {
 	}
 	for _, o := range set.Objects {
 		key := state.ObjectKey{Kind: state.ObjectKind(o.Kind), Namespace: o.Namespace, Name: o.Name}
+		if skippable(key.Kind) {
+			continue
+		}
 		err := s.object(key, o.JSON)
 		if old, ok := s.view.Object(key); ok && err == nil {
 			err = s.object(key, old.Manifest)
@@ -146,6 +149,7 @@ func (s scope) apply(req *droverv1.ApplyObjectsRequest) error {
 }
 
 func changesObjects(s scope) error {
+	mixed := slices.ContainsFunc(s.call.objects(), func(ref *droverv1.ObjectRef) bool { return !skippable(state.ObjectKind(ref.GetKind())) })
 	for _, ref := range s.call.objects() {
 		key := state.ObjectKey{Kind: state.ObjectKind(ref.GetKind()), Namespace: cmp.Or(ref.GetNamespace(), state.DefaultNamespace), Name: ref.GetName()}
 		o, ok := s.view.Object(key)
@@ -156,7 +160,10 @@ func changesObjects(s scope) error {
 		if ok {
 			err = s.object(o.Key(), o.Manifest)
 		}
-		if err != nil {
+		if key.Kind == state.ObjectNamespace {
+			err = s.skips(key)
+		}
+		if err != nil && !(mixed && skippable(key.Kind)) {
 			return err
 		}
 	}

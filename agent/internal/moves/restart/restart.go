@@ -10,9 +10,11 @@ import (
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/moves/coldmove"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/node/events"
+	"github.com/drover-mesh/drover/agent/internal/workloads/budget"
 	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 )
@@ -47,6 +49,9 @@ type Mover struct {
 	Cold   coldMover
 	View   func() state.View
 	Events *events.Log
+
+	Commit    func(ctx context.Context, what string, c state.Command) error
+	Readiness func() cluster.Readiness
 }
 
 // Move restarts a pod at the target. If its files don't arrive, it starts the pod where it was. A pod that did not run stays as it is.
@@ -62,6 +67,10 @@ func (m *Mover) Move(ctx context.Context, p state.Pod, target string, progress a
 	was, err := m.Cold.InspectPod(ctx, p)
 	if err != nil {
 		return api.Report{}, err
+	}
+	relied, err := budget.Check(m.View(), p, m.Readiness())
+	if err != nil && !was.Idle {
+		return api.Report{}, api.Errorf(api.FailedPrecondition, what, "%w", err).WithCure("try again when more of them are ready, or change the budget: see drover get pdb")
 	}
 	ctx = context.WithoutCancel(ctx) // a caller that leaves must not leave the pod stopped
 	mode := api.ModeRestart
@@ -86,7 +95,7 @@ func (m *Mover) Move(ctx context.Context, p state.Pod, target string, progress a
 	}
 	if !was.Idle {
 		m.Events.Emit(events.Event{Type: events.Normal, Reason: "Restarting", Pod: p.Name, Series: target, Message: "stopping it, to start it on " + target + " with its files"})
-		err = r.step("stop", p.Node, func() error { return m.Host(p.Node).StopPod(ctx, p.Name, -1) })
+		err = r.step("stop", p.Node, func() error { return m.stop(ctx, p, relied) })
 	}
 	if err == nil {
 		err = r.step("files", target, func() (err error) {
@@ -109,6 +118,24 @@ func (m *Mover) Move(ctx context.Context, p state.Pod, target string, progress a
 		r.report.DowntimeMS = r.report.TotalMS
 	}
 	return r.report, nil
+}
+
+// stop returns when the pod's processes have ended. It fails unless the pods that its budgets rely on are still ready.
+func (m *Mover) stop(ctx context.Context, p state.Pod, relied []string) error {
+	if len(relied) == 0 {
+		return m.Host(p.Node).StopPod(ctx, p.Name, -1)
+	}
+	err := m.Commit(ctx, "stopping pod "+p.Name, state.DisruptPod{Name: p.Name, UID: p.UID, WhileReady: relied})
+	if err != nil {
+		return err
+	}
+	for { // its node may have seen the commit first, and then holds the pod's lock for the grace period
+		err := m.Host(p.Node).StopPod(ctx, p.Name, -1)
+		now, _ := m.View().PodByUID(p.UID)
+		if err == nil || api.AsError(err).Code != api.FailedPrecondition || !now.Stopped || now.Deleting || !task.Sleep(m.Tasks.Context(), retryInterval) {
+			return err
+		}
+	}
 }
 
 // run is one restart.

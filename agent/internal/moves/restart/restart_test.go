@@ -15,6 +15,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/agenttest"
+	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/moves/coldmove"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/internal/task"
@@ -73,7 +74,10 @@ func newMover(t *testing.T, dir string, calls *mesh) (*Mover, state.Pod) {
 	n := &node.Node{Name: "nyc", StateDir: dir, RunDir: t.TempDir()}
 	require.NoError(t, n.MakeDirs())
 	p, _ := ledger.View().PodByUID("uid")
-	return &Mover{Node: n, Tasks: task.NewGroup(t.Context()), Host: func(name string) Host { return host{calls, name} }, Cold: calls, View: ledger.View}, p
+	return &Mover{
+		Node: n, Tasks: task.NewGroup(t.Context()), Host: func(name string) Host { return host{calls, name} }, Cold: calls, View: ledger.View,
+		Commit: (&cluster.Proposer{State: ledger}).Commit, Readiness: func() cluster.Readiness { return agenttest.Away() },
+	}, p
 }
 
 func TestARestartLeavesThePodRunning(t *testing.T) {

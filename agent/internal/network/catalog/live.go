@@ -27,11 +27,6 @@ func (c *Cache) Live(v state.View, lost func(node string) bool) Catalog {
 	return all
 }
 
-// ReadyEndpoints returns the pods that Kubernetes would list as ready in a Service's EndpointSlices, sorted by mesh name.
-func ReadyEndpoints(v state.View, service state.ObjectKey, lost func(node string) bool) []Pod {
-	return new(Cache).Live(v, lost).Service(service).Pods
-}
-
 // Service returns the Service with that key, or the zero value.
 func (c Catalog) Service(key state.ObjectKey) Service {
 	for _, s := range c.Services {

@@ -34,7 +34,7 @@ func TestReadyEndpointsAreThoseOfKubernetes(t *testing.T) {
 	lost := func(node string) bool { return node == "fra" }
 	names := func(service state.ObjectKey) string {
 		var names []string
-		for _, p := range ReadyEndpoints(m.View(), service, lost) {
+		for _, p := range new(Cache).Live(m.View(), lost).Service(service).Pods {
 			names = append(names, p.Name)
 		}
 		return strings.Join(names, " ")

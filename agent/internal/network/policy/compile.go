@@ -33,9 +33,9 @@ type rule struct {
 }
 
 // compile resolves the selectors and named ports of policies. What it can't read isolates pods and allows nothing.
-func compile(policies []state.Object, pods []catalog.Pod) (ingress, egress []allowList) {
+func compile(policies []state.Object, pods []catalog.Pod, namespaces map[string]labels.Set) (ingress, egress []allowList) {
 	for _, o := range policies {
-		spec, s := specOf(o), scope{o.Namespace, pods}
+		spec, s := specOf(o), scope{o.Namespace, pods, namespaces}
 		selector := selectorOf(&spec.PodSelector, labels.Everything())
 		selected := s.where(func(p catalog.Pod) bool { return p.Namespace == o.Namespace && selector.Matches(labels.Set(p.Labels)) })
 		if len(selected) == 0 {
@@ -84,6 +84,7 @@ func selectorOf(s *metav1.LabelSelector, ifInvalid labels.Selector) labels.Selec
 type scope struct {
 	namespace string
 	pods      []catalog.Pod
+	labels    map[string]labels.Set // of their namespaces
 }
 
 func (s scope) where(match func(catalog.Pod) bool) (pods []catalog.Pod) {
@@ -109,7 +110,7 @@ func (s scope) peers(peers []networkingv1.NetworkPolicyPeer) *netipx.IPSet {
 		pods, namespaces := selectorOf(peer.PodSelector, labels.Nothing()), selectorOf(peer.NamespaceSelector, labels.Nothing())
 		for _, p := range s.where(func(p catalog.Pod) bool {
 			return (peer.NamespaceSelector != nil || p.Namespace == s.namespace) &&
-				pods.Matches(labels.Set(p.Labels)) && namespaces.Matches(labels.Set{corev1.LabelMetadataName: p.Namespace})
+				pods.Matches(labels.Set(p.Labels)) && namespaces.Matches(s.labels[p.Namespace])
 		}) {
 			for _, addr := range p.Addrs {
 				all.Add(addr)

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/drover-mesh/drover/agent/internal/network/catalog"
 	"github.com/drover-mesh/drover/internal/manifest"
@@ -32,6 +33,16 @@ func testPods() []catalog.Pod {
 		}
 	}
 	return []catalog.Pod{pod("default", "web", 1, 80), pod("default", "db", 3, 5432), pod("shop", "web", 5, 8080), pod("shop", "db", 7, 5432)}
+}
+
+func testNamespaces(t *testing.T) map[string]labels.Set {
+	m := state.New()
+	m.Apply(state.RaiseFeatureLevel{Level: state.LevelWorkloads})
+	require.Empty(t, m.Apply(state.ChangeObjects{Put: []state.Object{{
+		Kind: state.ObjectNamespace, Namespace: "shop", Name: "shop", UID: "shop",
+		Manifest: []byte(`{"metadata":{"labels":{"env":"dev","kubernetes.io/metadata.name":"default"}}}`),
+	}}}).Reason)
+	return namespacesOf(m.View(), testPods())
 }
 
 func describe(ingress, egress []allowList) string {
@@ -77,6 +88,9 @@ func TestCompile(t *testing.T) {
 		{from("{podSelector: {matchLabels: {app: none}}}"), "in web allow from[]"},
 		{from("{namespaceSelector: {}}"), "in web allow from[.1 .3 .5 .7]"},
 		{from("{namespaceSelector: {matchLabels: {team: a}}}"), "in web allow from[]"},
+		{from("{namespaceSelector: {matchLabels: {env: dev}}}"), "in web allow from[.5 .7]"},
+		{from("{namespaceSelector: {matchExpressions: [{key: env, operator: NotIn, values: [dev]}]}}"), "in web allow from[.1 .3]"},
+		{from("{namespaceSelector: {matchExpressions: [{key: env, operator: DoesNotExist}]}}"), "in web allow from[.1 .3]"},
 		{from("{" + shop + ", " + web + "}"), "in web allow from[.5]"},
 		{from("{" + shop + "}, {" + web + "}"), "in web allow from[.1 .5 .7]"},
 		{from("{" + web + "}, {ipBlock: {cidr: 10.0.0.9/24, except: [10.0.0.0/25]}}"), "in web allow from[.1 .128/25]"},
@@ -86,7 +100,7 @@ func TestCompile(t *testing.T) {
 		{out("ports: [{port: main}], to: [{" + shop + "}]"), "out web allow to[.7] 6:5432-5432 allow to[.5] 6:8080-8080"},
 		{out("ports: [{port: other}, {port: main, protocol: UDP}]"), "out web"},
 	} {
-		assert.Equal(t, c[1], describe(compile([]state.Object{policyOf(t, "a", c[0])}, testPods())), c[0])
+		assert.Equal(t, c[1], describe(compile([]state.Object{policyOf(t, "a", c[0])}, testPods(), testNamespaces(t))), c[0])
 	}
 }
 
@@ -99,6 +113,6 @@ func TestWhatIsInvalidAllowsNothing(t *testing.T) {
 		{`"ingress":[{"ports":[{"protocol":"GRE"}]}]`, "in web db"},
 	} {
 		o := state.Object{Namespace: "default", Manifest: []byte(`{"spec":{` + c[0] + `}}`)}
-		assert.Equal(t, c[1], describe(compile([]state.Object{o}, testPods())), c[0])
+		assert.Equal(t, c[1], describe(compile([]state.Object{o}, testPods(), testNamespaces(t))), c[0])
 	}
 }

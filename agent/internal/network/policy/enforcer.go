@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"k8s.io/apimachinery/pkg/labels"
+
 	"github.com/drover-mesh/drover/agent/internal/network/catalog"
 	"github.com/drover-mesh/drover/agent/internal/network/follow"
 	"github.com/drover-mesh/drover/agent/internal/sys/nft"
@@ -35,13 +37,14 @@ type Enforcer struct {
 
 // plan is the part of the state that a node's table depends on. It is zero without policies.
 type plan struct {
-	policies  []state.Object
-	pods      []catalog.Pod
-	networks  []netip.Prefix // of pods
-	hosts     []netip.Addr   // of the nodes that enforce policies
-	resolvers []netip.Addr
-	local     []netip.Addr          // of the pods that this node owns, or is moving away
-	arriving  map[string]netip.Addr // by pod UID: the source of a move to this node
+	policies   []state.Object
+	pods       []catalog.Pod
+	namespaces map[string]labels.Set
+	networks   []netip.Prefix // of pods
+	hosts      []netip.Addr   // of the nodes that enforce policies
+	resolvers  []netip.Addr
+	local      []netip.Addr          // of the pods that this node owns, or is moving away
+	arriving   map[string]netip.Addr // by pod UID: the source of a move to this node
 }
 
 // New returns an Enforcer. It changes nothing on the host yet.
@@ -87,7 +90,18 @@ func (e *Enforcer) plan(v state.View) plan {
 		pod.Node, pod.Ready, pod.Serving = "", false, false // so that their changes do not rewrite the table
 		p.pods = append(p.pods, pod)
 	}
+	p.namespaces = namespacesOf(v, p.pods)
 	return p
+}
+
+func namespacesOf(v state.View, pods []catalog.Pod) map[string]labels.Set {
+	all := map[string]labels.Set{}
+	for _, pod := range pods {
+		if all[pod.Namespace] == nil {
+			all[pod.Namespace] = v.NamespaceLabels(pod.Namespace)
+		}
+	}
+	return all
 }
 
 func (e *Enforcer) arriving(v state.View) map[string]netip.Addr {

@@ -41,7 +41,7 @@ func install(netns int, p plan) (nft.Stamp, error) {
 	for _, network := range p.networks {
 		t.addFamily(network)
 	}
-	ingress, egress := compile(p.policies, p.pods)
+	ingress, egress := compile(p.policies, p.pods, p.namespaces)
 	t.addSources()
 	t.addEgress(egress)
 	t.addIngress(ingress)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
+	"github.com/drover-mesh/drover/agent/internal/mesh/authz"
 	"github.com/drover-mesh/drover/internal/manifest"
 	"github.com/drover-mesh/drover/state"
 )
@@ -39,6 +40,10 @@ func (s *Service) ApplyObjects(ctx context.Context, req *droverv1.ApplyObjectsRe
 	}
 	p := plan{start: v, view: v, withDiffs: req.GetDryRun()}
 	for _, in := range set.Objects {
+		if err := authz.Skips(ctx, v, keyOf(in)); err != nil {
+			set.Notices = append(set.Notices, fmt.Sprintf("ignored: %s %s (%v)", in.Kind, in.Name, err))
+			continue
+		}
 		if r := v.Require(in.Requires()); !r.OK {
 			p.refuse(in, r.Reason+"; "+r.Cure)
 		}
@@ -67,7 +72,7 @@ func (s *Service) ApplyObjects(ctx context.Context, req *droverv1.ApplyObjectsRe
 	// If this takes several commands, no pod may start with the old version of a ConfigMap that a later command updates.
 	order := state.ObjectKinds()
 	slices.SortStableFunc(p.put, func(a, b state.Object) int { return slices.Index(order, a.Kind) - slices.Index(order, b.Kind) })
-	return resp, s.commit(ctx, what, state.ChangeObjects{Put: p.put})
+	return resp, s.commit(ctx, what, state.ChangeObjects{Delete: p.revived, Put: p.put})
 }
 
 // A plan collects what an input would change, and what speaks against it.
@@ -76,6 +81,7 @@ type plan struct {
 	view      state.View // with the changes so far
 	withDiffs bool
 	put       []state.Object
+	revived   []state.ObjectRef // terminating Namespaces that are made again
 	changes   []*droverv1.ObjectChange
 	conflicts []api.Violation
 }
@@ -97,6 +103,10 @@ func (p *plan) add(in manifest.Object) error {
 		return err
 	}
 	o, exists := p.view.Object(key)
+	if o.Status.Phase == Terminating { // a new UID protects it from the leader's removal
+		p.revived, exists = append(p.revived, state.ObjectRef{Key: key, UID: o.UID}), false
+		p.view, _ = p.view.Try(state.ChangeObjects{Delete: p.revived})
+	}
 	if !exists {
 		o = state.Object{Kind: key.Kind, Namespace: key.Namespace, Name: key.Name, UID: strings.ToLower(rand.Text()), Created: time.Now()}
 		if placed, ok := p.view.Pod(o.QualifiedName()); ok && o.Kind == state.ObjectPod && !placed.Deleting {
@@ -129,7 +139,7 @@ func (p *plan) add(in manifest.Object) error {
 	}
 	next, result := p.view.Try(state.ChangeObjects{Put: []state.Object{o}})
 	if !result.OK && after.at("spec.loadBalancerIP") != nil { // in one command, it wins over Services that accept any address
-		next, result = p.start.Try(state.ChangeObjects{Put: append(slices.Clip(p.put), o)})
+		next, result = p.start.Try(state.ChangeObjects{Delete: p.revived, Put: append(slices.Clip(p.put), o)})
 	}
 	if why := cmp.Or(result.Reason, conflict(p.view, o, before, after)); why != "" {
 		p.refuse(in, why)

@@ -14,16 +14,19 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
+	"github.com/drover-mesh/drover/agent/internal/mesh/authz"
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/network/catalog"
+	"github.com/drover-mesh/drover/agent/internal/workloads/budget"
 	"github.com/drover-mesh/drover/state"
 )
 
 // Service implements [api.Objects] and [api.Networks].
 type Service struct {
-	State    cluster.State
-	Proposer *cluster.Proposer
-	Reader   *cluster.Reader
+	State     cluster.State
+	Proposer  *cluster.Proposer
+	Reader    *cluster.Reader
+	Readiness func() cluster.Readiness
 	// Seal encrypts the values in a Secret's manifest. The same values must give the same result.
 	Seal func(ctx context.Context, manifest []byte) ([]byte, error)
 	Lost func(node string) bool
@@ -66,6 +69,9 @@ func refOf(key state.ObjectKey) *droverv1.ObjectRef {
 // find returns the object that ref names. Without a namespace, it also accepts the NAME.NAMESPACE that the commands print.
 func find(v state.View, ref *droverv1.ObjectRef) (state.Object, bool) {
 	kind := state.ObjectKind(ref.GetKind())
+	if kind == state.ObjectNamespace {
+		return v.Object(state.NamespaceKey(ref.GetName()))
+	}
 	o, ok := v.Object(state.ObjectKey{Kind: kind, Namespace: cmp.Or(ref.GetNamespace(), state.DefaultNamespace), Name: ref.GetName()})
 	if !ok && ref.GetNamespace() == "" {
 		return v.ObjectNamed(kind, ref.GetName())
@@ -74,6 +80,9 @@ func find(v state.View, ref *droverv1.ObjectRef) (state.Object, bool) {
 }
 
 func notFound(ref *droverv1.ObjectRef) error {
+	if ref.GetKind() == string(state.ObjectNamespace) {
+		return api.Errorf(api.NotFound, "", "no Namespace %q was applied", ref.GetName()).WithCure("a namespace needs an object only to have labels")
+	}
 	return api.Errorf(api.NotFound, "", "there is no %s %q in namespace %s", ref.GetKind(), ref.GetName(), cmp.Or(ref.GetNamespace(), state.DefaultNamespace)).
 		WithCure("see drover get " + strings.ToLower(ref.GetKind()))
 }
@@ -89,7 +98,7 @@ func (s *Service) DeleteObjects(ctx context.Context, req *droverv1.DeleteObjects
 	var found []state.Object
 	for _, ref := range req.GetObjects() {
 		change := &droverv1.ObjectChange{Object: ref, Action: api.ObjectNotFound}
-		if o, ok := find(v, ref); ok {
+		if o, ok := find(v, ref); ok && authz.Skips(ctx, v, o.Key()) == nil {
 			change.Object, change.Action, found = refOf(o.Key()), api.ObjectDeleted, append(found, o)
 		}
 		resp.Changes = append(resp.Changes, change)
@@ -100,6 +109,10 @@ func (s *Service) DeleteObjects(ctx context.Context, req *droverv1.DeleteObjects
 func (s *Service) delete(ctx context.Context, what string, objects ...state.Object) error {
 	var change state.ChangeObjects
 	for _, o := range objects {
+		if o.Kind == state.ObjectNamespace && NamespaceInUse(s.State.View(), o.Name) {
+			change.Status = append(change.Status, state.StatusChange{Key: o.Key(), UID: o.UID, Status: state.ObjectStatus{Phase: Terminating}})
+			continue
+		}
 		change.Delete = append(change.Delete, state.ObjectRef{Key: o.Key(), UID: o.UID})
 	}
 	if err := s.commit(ctx, what, change); err != nil {
@@ -146,6 +159,10 @@ func (s *Service) ListObjects(ctx context.Context, req *droverv1.ListObjectsRequ
 		if err != nil {
 			return nil, fmt.Errorf("reading %s: %w", o.Key(), err)
 		}
+		if kind == state.ObjectBudget {
+			b := budget.Of(v, o, s.Readiness())
+			out.Status = &droverv1.ObjectStatus{Desired: int64(b.Needed), Ready: int64(len(b.Healthy))}
+		}
 		resp.Objects = append(resp.Objects, out)
 	}
 	return resp, nil
@@ -159,6 +176,8 @@ func describe(v state.View, c catalog.Catalog, o state.Object, withManifest bool
 		if out.Service, o.Manifest, err = describeService(v, c, o); err != nil {
 			return nil, err
 		}
+	case state.ObjectNamespace:
+		out.Status = &droverv1.ObjectStatus{Phase: cmp.Or(o.Status.Phase, "Active")}
 	case state.ObjectNetworkPolicy:
 		out.Policy = describePolicy(v, c, o)
 	case state.ObjectConfigMap, state.ObjectSecret:
