@@ -22,6 +22,9 @@ func (d *Departure) freeze(ctx context.Context) error {
 	if err := d.awaitCopies(ctx, state.MemberStaged); err != nil { // pre-copy has waited already
 		return err
 	}
+	if err := d.spendBudgets(ctx); err != nil {
+		return err
+	}
 	if d.plan.Mode == PostCopy {
 		d.postCopy = true
 		if err := d.openMemory(ctx); err != nil {

@@ -33,6 +33,9 @@ func (d *Departure) replacePod(ctx context.Context) error {
 	if err := d.awaitCopies(ctx, state.MemberCopied); err != nil { // the old object is deleted as late as possible
 		return err
 	}
+	if err := d.spendBudgets(ctx); err != nil {
+		return err
+	}
 	d.report(Progress{
 		Step: string(d.now.Step), Node: d.plan.Target, Status: Going, Elapsed: time.Since(d.now.begun), Bytes: d.target.Sent() - d.now.sent,
 		Note: "replacing the Pod object; the pod keeps running",

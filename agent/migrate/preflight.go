@@ -217,7 +217,8 @@ func LookAhead(ctx context.Context, p Plan, s Source, t Target) (Preflight, erro
 	if p.Mode != StopCopy && offer.NoPages != "" {
 		ahead.withoutPages()
 	}
-	return ahead, nil
+	err = ahead.checkBudgets(ctx, s)
+	return ahead, err
 }
 
 // withoutPages falls back to stop-copy, or refuses the move if the user asked for something that stop-copy would not

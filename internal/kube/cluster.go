@@ -25,6 +25,8 @@ type Source interface {
 	Plan(ctx context.Context, m *Move) (Findings, error)
 	// Begin runs after preflight, before any data is sent. Abort or Retire undoes it.
 	Begin(ctx context.Context, m Move) error
+	// Disrupt counts a restart of the pod against its PodDisruptionBudgets, or says why one of them forbids it.
+	Disrupt(ctx context.Context, m Move, dryRun bool) (refusal string, err error)
 	// Abort undoes what the move has changed here, after the pod has resumed. If the move has deleted the source's Pod object
 	// and that has not been created again, it only reports so.
 	Abort(ctx context.Context, m Move) (deleted bool, err error)

@@ -65,6 +65,11 @@ func TestADatabaseStaysUnlessItsPodMayRestart(t *testing.T) {
 	require.Regexp(t, `(?s)SQLite database /disk/shop.sqlite.*move.drover.dev/restart=true`, fmt.Sprint(refused.Refusals))
 
 	e.kubectl(east, "annotate", "pod", "db", "move.drover.dev/restart=true")
+	e.kubectl(east, "label", "pod", "db", "app=db")
+	e.apply(east, noDisruptions("db"))
+	require.Contains(t, fmt.Sprint(e.finished(east, p.startMigration("--to-node", "nyc")).Status.Refusals), "the PodDisruptionBudget db allows no disruption")
+	e.kubectl(east, "patch", "pdb", "db", "--patch", `{"spec":{"minAvailable":0}}`)
+	e.kubectl(east, "wait", "pdb/db", "--for=jsonpath={.status.disruptionsAllowed}=1")
 	m, err := p.tryMigrate("--to-node", "nyc")
 	require.NoError(t, err)
 	require.Contains(t, fmt.Sprint(m.Status.Warnings), "the containers restart at the target")

@@ -25,6 +25,11 @@ func (s source) Facts(ctx context.Context, p state.Pod) (migrate.Facts, error) {
 	return f, err
 }
 
+// Disrupt is [kube.Source.Disrupt] for this move.
+func (s source) Disrupt(ctx context.Context, dryRun bool) (refusal string, err error) {
+	return s.mover.Cluster.Disrupt(ctx, *s.plan.Kubernetes, dryRun)
+}
+
 // Retire implements [migrate.Source]. The frozen copy is killed only after its Pod object has left its workload, which would
 // otherwise count a failure or start a replacement.
 func (s source) Retire(ctx context.Context, p migrate.Plan) error {

@@ -95,7 +95,11 @@ func (m *Manager) add(move *Move) *Move {
 	link := peer.NewLink(move.plan.Target, move.plan.Terms.Stall, m.Config.Log.With("move", move.plan.ID))
 	move.share = m.meter.Open(m.Transport, move.plan.Target)
 	to := peer.Client{Node: move.plan.Target, Transport: m.Transport, Link: link, Share: move.share}
-	move.departure = migrate.NewDeparture(m.Config, move.plan, standbySource{m.sourceOf(move.plan), m.Standbys, move.plan.Target}, to, move.publish)
+	source := m.sourceOf(move.plan)
+	if move.plan.Kubernetes == nil { // the kubelet's pods have no standbys, and their source has more methods
+		source = standbySource{source, m.Standbys, move.plan.Target}
+	}
+	move.departure = migrate.NewDeparture(m.Config, move.plan, source, to, move.publish)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.running == nil {
