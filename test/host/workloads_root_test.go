@@ -123,7 +123,8 @@ func TestWorkloadsRunMoveAndUpdate(t *testing.T) {
 	updated := apply("v2")
 	require.Len(t, updated, len(first))
 	for i, p := range updated {
-		require.Equal(t, first[i].Addresses, p.Addresses, p.Name)
+		surged := strings.HasPrefix(p.Name, "cache-") // it has run beside its predecessor
+		require.Equal(t, !surged, slices.Equal(first[i].Addresses, p.Addresses), p.Name)
 		require.Equal(t, movable(p), first[i].UID != p.UID, p.Name)
 	}
 	require.Equal(t, "start v1\nstop v1\nstart v2\n", m.do(t, "ams", "pod", "exec", "db-0.shop", "--", "cat", "/data/log"))

@@ -38,10 +38,14 @@ func (w *workload) job(spec *batchv1.JobSpec) {
 	s, t, parallelism := &w.status, w.tally(), or(spec.Parallelism, 1)
 	s.Desired, s.Replicas, s.Started = or(spec.Completions, 1), len(t.active), cmp.Or(w.object.Status.Started, w.seen.now)
 	limit, deadline := or(spec.BackoffLimit, defaultBackoffLimit), spec.ActiveDeadlineSeconds
+	restarts := limit
+	if w.followsKubernetes() {
+		restarts = max(0, limit-1)
+	}
 	switch {
 	case s.Succeeded >= s.Desired && len(t.active) == 0:
 		w.end(Succeeded, "")
-	case s.Failed > limit, spec.Template.Spec.RestartPolicy == corev1.RestartPolicyOnFailure && t.restarts > limit:
+	case s.Failed > limit, spec.Template.Spec.RestartPolicy == corev1.RestartPolicyOnFailure && t.restarts > restarts:
 		w.end(Failed, fmt.Sprintf("it failed more often than its backoffLimit of %d allows", limit))
 	case spec.Suspend != nil && *spec.Suspend:
 		s.Started, s.Reason = time.Time{}, "it is suspended"
@@ -50,15 +54,34 @@ func (w *workload) job(spec *batchv1.JobSpec) {
 		}
 	case deadline != nil && w.seen.now.Sub(s.Started).Seconds() >= float64(*deadline):
 		w.end(Failed, fmt.Sprintf("it ran longer than its activeDeadlineSeconds of %d", *deadline))
+	case len(t.active) > parallelism && w.followsKubernetes():
+		for _, r := range w.byWorth(t.active)[parallelism:] {
+			w.remove(r, "has more pods than its parallelism")
+		}
 	case w.seen.now.Sub(t.lastFailure).Abs() < backOff(firstJobRetry, s.Failed): // a wrong clock may have dated it ahead
 		s.Reason = "a pod has failed, and the next starts after a back-off of " + backOff(firstJobRetry, s.Failed).String()
 	case s.Succeeded < s.Desired:
-		for i, free := 0, parallelism-len(t.active); free > 0 && i < or(spec.Completions, parallelism); i++ {
+		free := parallelism - len(t.active)
+		if policy := spec.PodReplacementPolicy; policy != nil && *policy == batchv1.Failed {
+			for _, p := range slices.DeleteFunc(w.view.Pods(), func(p state.Pod) bool { return !w.leaving(p) }) {
+				t.occupied[w.index(p.Name)] = true
+				free--
+			}
+		}
+		for i := 0; free > 0 && i < or(spec.Completions, parallelism); i++ {
 			if !t.occupied[i] {
 				w.create(w.jobPod(spec, i))
 				free--
 			}
 		}
+	}
+	if len(w.changes.Delete) == 0 {
+		w.compare(t.active, func(name string) *corev1.Pod {
+			p := w.jobPod(spec, w.index(name))
+			p.Name = name
+			return p
+		})
+		w.amend(t.active)
 	}
 }
 
@@ -107,10 +130,14 @@ func (w *workload) tally() tally {
 				w.status.Reason = "pod " + r.QualifiedName() + ": " + why
 			}
 		}
-		index, _, _ := strings.Cut(strings.TrimPrefix(r.Name, w.prefix()), "-")
-		t.occupied[ordinal(index)] = true
+		t.occupied[w.index(r.Name)] = true
 	}
 	return t
+}
+
+func (w *workload) index(name string) int {
+	index, _, _ := strings.Cut(strings.TrimPrefix(name, w.prefix()), "-")
+	return ordinal(index)
 }
 
 // result returns how a pod has ended, or "". A node also reports a pod as failed if it can't read its status, which is no result.

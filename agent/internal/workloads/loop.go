@@ -32,7 +32,7 @@ func (c *Controller) runWorkloads(ctx context.Context) {
 			seen = observations{}
 			return pollInterval, nil
 		}
-		seen = c.observe(ctx, all, seen)
+		seen = c.observe(ctx, all, seen, time.Now())
 		c.reconcile(ctx, seen)
 		if slices.ContainsFunc(all, func(o state.Object) bool { return o.Status.Phase != Ready && !finished(o) }) {
 			return pollInterval, nil

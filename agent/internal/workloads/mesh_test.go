@@ -37,6 +37,7 @@ type simMesh struct {
 	leader  string
 	down    []string // for gossip
 	silent  string   // alive for gossip, but gives no answer
+	sick    []string // the UIDs of pods that fail their probes
 	calls   int
 	fetches int
 }
@@ -64,7 +65,7 @@ func newMesh(t testing.TB, delay time.Duration) *simMesh {
 func (m *simMesh) join(name string) {
 	m.must(state.RegisterNode{Node: state.Node{
 		Name: name, Site: name, Addr: netip.MustParseAddrPort("10.77.1.1:7400"), Capacity: state.Resources{CPU: 1000, Memory: 1 << 30},
-		Version: state.VersionWithLevel("test", state.LevelTrust),
+		Version: state.VersionWithLevel("test", state.MaxFeatureLevel),
 	}})
 }
 
@@ -83,7 +84,21 @@ func (m *simMesh) start() (stop func()) {
 			}
 		}
 	})
+	tasks.Go(func(ctx context.Context) {
+		for task.Sleep(ctx, time.Second/2) {
+			v := m.View()
+			for _, p := range v.Pods() {
+				if ready := m.describe(p).Ready(); v.FeatureLevel() >= state.LevelWorkloads && p.Migration == "" && ready != v.PodReady(p.UID) {
+					_, _ = m.Propose(ctx, readiness(p, ready))
+				}
+			}
+		}
+	})
 	return func() { cancel(); tasks.Wait() }
+}
+
+func readiness(p state.Pod, ready bool) state.Command {
+	return state.ReportReadiness{Node: p.Node, Pods: []state.Readiness{{UID: p.UID, Epoch: p.Epoch, Ready: ready}}}
 }
 
 func (m *simMesh) locked(f func()) {
@@ -153,12 +168,14 @@ func (m *simMesh) Pods(ctx context.Context, at string) (all []api.Pod, _ error) 
 
 func (m *simMesh) describe(p state.Pod) api.Pod {
 	phase, c := api.PodRunning, api.Container{State: string(pod.Running)}
+	var sick bool
+	m.locked(func() { sick = slices.Contains(m.sick, p.UID) })
 	switch image := p.Containers[0].Image; {
 	case p.Migration != "":
 		phase = api.PodMigrating
 	case p.Stopped:
 		phase = api.PodStopped
-	case p.Deleting, time.Since(p.Created) < m.delay, image == "unready":
+	case p.Deleting, sick, time.Since(p.Created) < m.delay, image == "unready":
 	case image == "crashes":
 		c.Restarts = int(time.Since(p.Created) / (10 * time.Second))
 	case image == "succeeds":

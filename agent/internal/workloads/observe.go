@@ -39,9 +39,9 @@ func (s observations) lost(node string) bool {
 }
 
 // observe asks the nodes that have pods of these workloads.
-func (c *Controller) observe(ctx context.Context, workloads []state.Object, last observations) observations {
+func (c *Controller) observe(ctx context.Context, workloads []state.Object, last observations, now time.Time) observations {
 	v, ready := c.State.View(), c.Readiness()
-	s := observations{now: time.Now(), pods: map[string]report{}, downSince: map[string]time.Time{}}
+	s := observations{now: now, pods: map[string]report{}, downSince: map[string]time.Time{}}
 	hosts := map[string]bool{}
 	for _, w := range workloads {
 		for _, o := range v.ObjectsOwnedBy(w.Key()) {

@@ -241,7 +241,8 @@ func (c *Controller) execute(ctx context.Context, o state.Object, m *pod.Manifes
 	case evict:
 		return c.remove(ctx, s.old, state.MarkDeleting{Name: s.old.Name, UID: s.old.UID}, "Evicted", "it has finished, and pod "+o.QualifiedName()+" needs its room")
 	case replace:
-		if now, _ := c.State.View().Pod(s.old.Name); now.Epoch != s.old.Epoch || now.Stopped || now.Migration != "" || c.Readiness()(now.Node) != "" {
+		v, ready := c.State.View(), c.Readiness()
+		if now, _ := v.Pod(s.old.Name); now.Epoch != s.old.Epoch || now.Stopped || now.Migration != "" || ready(now.Node) != "" || awaitedMember(v, o, ready) != "" {
 			return nil // it changed while the images were fetched, so decide again
 		}
 		return c.remove(ctx, s.old, state.ReplacePod{Name: s.old.Name, UID: s.old.UID, Object: o.Version()}, "Replacing", "its manifest has changed")

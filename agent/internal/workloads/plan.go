@@ -1,21 +1,15 @@
 package workloads
 
 import (
-	"bytes"
 	"cmp"
-	"crypto/sha256"
-	"encoding/hex"
 	"encoding/json"
 	"fmt"
-	"slices"
-	"strings"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"github.com/drover-mesh/drover/agent/internal/node/events"
-	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -24,46 +18,17 @@ const maxPlanned = 4 << 20
 
 // A workload collects the changes that one Deployment, StatefulSet, DaemonSet or Job needs now.
 type workload struct {
-	object state.Object
-	view   state.View
-	seen   observations
-	pods   []replica
+	object   state.Object
+	view     state.View
+	seen     observations
+	pods     []replica
+	minReady int32 // seconds
 
 	changes state.ChangeObjects // new objects have no UID yet
 	planned int                 // bytes in changes
 	status  state.ObjectStatus
 	events  []events.Event
 	err     error
-}
-
-// A replica is a Pod object of a workload.
-type replica struct {
-	state.Object
-	pod      state.Pod // zero unless it is placed
-	report   report
-	outdated bool // the object differs from the template; set by count
-}
-
-func (r replica) placed() bool { return r.pod.UID != "" }
-func (r replica) moving() bool { return r.pod.Migration != "" }
-func (r replica) ready() bool  { return !r.report.readySince.IsZero() && !r.pod.Deleting }
-
-// current reports whether the placed pod matches the object.
-func (r replica) current() bool { return r.pod.Object == r.Version() }
-
-// problem returns what the workload waits for in this pod, or "".
-func (r replica) problem() string {
-	switch {
-	case !r.current():
-		return cmp.Or(r.Status.Reason, "it is being created")
-	case r.moving() && (r.outdated || !r.ready()):
-		return "it is moving"
-	case r.report.UID == "":
-		return "node " + r.pod.Node + " has not reported on it"
-	case !r.ready():
-		return cmp.Or(r.report.Reason, "it is "+strings.ToLower(string(r.report.Phase))+", and not ready")
-	}
-	return ""
 }
 
 // plan decides what a workload needs. It has no side effects.
@@ -104,19 +69,8 @@ func decode[Spec any](w *workload, planner func(*Spec)) {
 	}
 }
 
-// newPod returns a pod made from a template. The caller may change it.
-func (w *workload) newPod(template *corev1.PodTemplateSpec, name string) *corev1.Pod {
-	t := template.DeepCopy()
-	if len(t.Annotations) > 0 {
-		sum := sha256.Sum256(fmt.Appendf(nil, "%q", t.Annotations)) // fmt sorts the keys
-		t.Annotations[pod.TemplateAnnotations] = hex.EncodeToString(sum[:8])
-	}
-	return &corev1.Pod{
-		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: string(state.ObjectPod)},
-		ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: w.object.Namespace, Labels: t.Labels, Annotations: t.Annotations},
-		Spec:       t.Spec,
-	}
-}
+// followsKubernetes is false while older agents may lead. They replace one pod at a time, in place.
+func (w *workload) followsKubernetes() bool { return w.view.FeatureLevel() >= state.LevelWorkloads }
 
 func (w *workload) encode(o metav1.Object) []byte {
 	data, err := json.Marshal(o)
@@ -165,22 +119,16 @@ func (w *workload) remove(r replica, why string) {
 	}
 }
 
-// A template returns the manifest that the pod of that name should have, or nil if the pod is exempt from updates.
-type template func(name string) *corev1.Pod
-
-// count marks the outdated ones among the pods that the workload keeps, and sets its status.
-func (w *workload) count(kept []replica, desired int, want template) {
+// keep amends the pods that the workload keeps, and sets its status from them.
+func (w *workload) keep(kept []replica, desired int) {
+	w.amend(kept)
 	s := &w.status
-	s.Desired, s.Replicas = desired, len(w.pods)
-	for i := range kept {
-		r := &kept[i]
-		if p := want(r.Name); p != nil {
-			r.outdated = !bytes.Equal(w.encode(p), r.Manifest)
-		}
+	s.Desired, s.Replicas = desired, len(kept)+len(w.changes.Delete)
+	for _, r := range kept {
 		if r.ready() {
 			s.Ready++
 		}
-		if r.current() && !r.outdated {
+		if r.current() && !r.outdated && r.amended == nil {
 			s.Updated++
 		}
 		if why := r.problem(); why != "" && s.Reason == "" {
@@ -192,40 +140,10 @@ func (w *workload) count(kept []replica, desired int, want template) {
 	}
 }
 
-// available reports whether a pod has been ready for long enough. One report is never enough: a container without probes is ready
-// for a moment even if it crashes at once.
-func (w *workload) available(r replica, minReadySeconds int32) bool {
-	return r.current() && r.ready() && w.seen.now.Sub(r.report.readySince) >= time.Duration(max(minReadySeconds, 1))*time.Second
-}
-
-// roll updates the first outdated pod, if all others are available. An outdated pod that is not available goes first, so that a
-// corrected template repairs a failed update.
-func (w *workload) roll(pods []replica, minReadySeconds int32, want template) {
-	blocked := len(w.changes.Put)+len(w.changes.Delete) > 0
-	var broken, healthy []replica
-	settling := false
-	for _, r := range pods {
-		switch {
-		case r.outdated && !r.placed():
-			w.put(r.Object, want(r.Name))
-			blocked = true
-		case r.pod.Stopped, w.seen.lost(r.pod.Node):
-		case r.moving(), r.report.UID == "":
-			blocked = true
-		case !r.outdated:
-			blocked = blocked || !w.available(r, minReadySeconds)
-		case !r.ready(), !r.current():
-			broken = append(broken, r)
-		default:
-			healthy, settling = append(healthy, r), settling || !w.available(r, minReadySeconds)
-		}
-	}
-	if settling {
-		healthy = nil
-	}
-	if next := slices.Concat(broken, healthy); !blocked && len(next) > 0 {
-		w.put(next[0].Object, want(next[0].Name))
-	}
+// share returns a number of pods that is given as such, or as a percentage of total.
+func share(n *intstr.IntOrString, fallback string, total int, roundUp bool) int {
+	pods, _ := intstr.GetScaledValueFromIntOrPercent(cmp.Or(n, new(intstr.Parse(fallback))), total, roundUp) // it was validated
+	return pods
 }
 
 // or returns the value of an optional count.

@@ -2,6 +2,7 @@ package workloads
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
@@ -54,22 +55,55 @@ func (p placement) next() step {
 		return step{why: unreadable.Error()}
 	case old.Migration != "":
 		return step{why: "it is updated when its move has ended"}
-	case !p.manifest.NeedsRestart(running):
+	case !p.manifest.NeedsRestart(running) && !p.relabels(old):
 		return step{verb: update, old: old}
 	case old.Stopped:
 		return step{why: "it is stopped, and is replaced after drover pod start"}
 	case down != "": // it may still fail over with its memory
 		return step{why: "it is replaced when node " + old.Node + " is back: " + down}
-	case p.manifest.NodeName() != "" && p.manifest.NodeName() != running.NodeName():
+	}
+	claim := unknownClaim(p.view, p.object.Namespace, &templateOf(old.Manifest).Spec, &templateOf(p.object.Manifest).Spec)
+	if why := cmp.Or(claim, awaitedMember(p.view, p.object, p.ready)); why != "" {
+		return step{why: why}
+	}
+	if p.manifest.NodeName() != "" && p.manifest.NodeName() != running.NodeName() {
 		return p.schedule(step{verb: replace, old: old}, "")
 	}
 	return p.schedule(step{verb: replace, old: old}, old.Node)
 }
 
+// relabels reports whether a workload's template has other labels than its pod, whose variables may have come from them.
+func (p placement) relabels(old state.Pod) bool {
+	return p.object.Owner.Kind != "" && p.view.FeatureLevel() >= state.LevelWorkloads &&
+		!maps.Equal(essence(old.Manifest).Labels, essence(p.object.Manifest).Labels)
+}
+
+// predecessorNode returns the node of an old pod that has the same nodeName and no successor yet, or "". That pod may have moved.
+func (p placement) predecessorNode() (node string) {
+	if p.object.Owner.Kind != state.ObjectDeployment || p.manifest.NodeName() == "" {
+		return ""
+	}
+	version, waiting := templateOf(p.object.Manifest).Labels[versionLabel], map[string]int{}
+	var nodes []string
+	for _, o := range p.view.ObjectsOwnedBy(p.object.Owner) {
+		other, placed := p.assumed.Pod(o.QualifiedName())
+		switch t := templateOf(other.Manifest); {
+		case !placed:
+		case t.Labels[versionLabel] == version:
+			waiting[other.Node]--
+		case t.Spec.NodeName == p.manifest.NodeName():
+			waiting[other.Node]++
+			nodes = append(nodes, other.Node)
+		}
+	}
+	slices.SortStableFunc(nodes, func(a, b string) int { return waiting[b] - waiting[a] })
+	return cmp.Or(nodes...)
+}
+
 // formerNode returns where a replacement should run, or "". It overrides nodeName, because the old pod may have moved since.
 func (p placement) formerNode() string {
 	if p.replaces() && p.object.Owner.Kind != state.ObjectDaemonSet {
-		return cmp.Or(p.volumeNode(), p.prepared)
+		return cmp.Or(p.volumeNode(), p.prepared, p.predecessorNode())
 	}
 	return p.prepared
 }

@@ -20,41 +20,74 @@ func (w *workload) statefulSet(spec *appsv1.StatefulSetSpec) {
 	if rolling := spec.UpdateStrategy.RollingUpdate; rolling != nil {
 		partition = or(rolling.Partition, 0)
 	}
-	ordered := spec.PodManagementPolicy != appsv1.ParallelPodManagement
-	slices.SortFunc(w.pods, func(a, b replica) int { return ordinal(b.Name) - ordinal(a.Name) })
-	var kept []replica
-	byOrdinal, removing := map[int]replica{}, false
-	for _, r := range w.pods {
-		i := ordinal(r.Name)
-		if first <= i && i < first+desired {
-			kept, byOrdinal[i] = append(kept, r), r
-			continue
-		}
-		if !ordered || !removing && !w.terminating(w.member(i+1)) {
-			w.remove(r, "was scaled down")
-		}
-		removing = true
-	}
-	complete := true // no pod is missing whose turn has come
-	for i := first; i < first+desired; i++ {
-		r, ok := byOrdinal[i]
-		if !ok {
-			w.createMember(spec, w.member(i))
-			complete = false
-		}
-		if ordered && !w.available(r, spec.MinReadySeconds) {
-			break
-		}
-	}
+	w.minReady = spec.MinReadySeconds
 	want := func(name string) *corev1.Pod {
 		if spec.UpdateStrategy.Type == appsv1.OnDeleteStatefulSetStrategyType || ordinal(name) < first+partition {
 			return nil
 		}
 		return w.memberPod(spec, name)
 	}
-	w.count(kept, desired, want)
-	if complete {
-		w.roll(kept, spec.MinReadySeconds, want)
+	slices.SortFunc(w.pods, func(a, b replica) int { return ordinal(b.Name) - ordinal(a.Name) })
+	kept, surplus := split(w.pods, func(r replica) bool { return first <= ordinal(r.Name) && ordinal(r.Name) < first+desired })
+	w.compare(kept, want)
+	held := w.awaitsClaim(kept, want)
+	if !held {
+		w.addMembers(spec, kept, first, first+partition)
+	}
+	w.removeMembers(spec, surplus, countOf(kept, w.available) == desired)
+	if w.keep(kept, desired); len(surplus) > 0 {
+		w.status.Phase, w.status.Replicas = Progressing, len(w.pods)
+	}
+	missing := desired - len(kept)
+	if ordered(spec) && (len(surplus) > 0 || w.terminating(w.member(first+desired))) {
+		missing++
+	}
+	if !held {
+		w.roll(kept, memberLimit(spec), missing, want)
+	}
+}
+
+func ordered(spec *appsv1.StatefulSetSpec) bool {
+	return spec.PodManagementPolicy != appsv1.ParallelPodManagement
+}
+
+// memberLimit returns how many members an update may leave unavailable.
+func memberLimit(spec *appsv1.StatefulSetSpec) int {
+	if rolling := spec.UpdateStrategy.RollingUpdate; rolling != nil && !ordered(spec) {
+		return max(1, share(rolling.MaxUnavailable, "1", or(spec.Replicas, 1), false))
+	}
+	return 1
+}
+
+// addMembers creates the missing pods whose turn has come. Below the partition, they get the version of the lowest member.
+func (w *workload) addMembers(spec *appsv1.StatefulSetSpec, kept []replica, first, partition int) {
+	byOrdinal, exempt := map[int]replica{}, *spec
+	for _, r := range kept {
+		byOrdinal[ordinal(r.Name)] = r
+	}
+	if n := len(kept); n > 0 && ordinal(kept[n-1].Name) < partition && w.followsKubernetes() {
+		exempt.Template = *templateOf(kept[n-1].Manifest)
+	}
+	for i := first; i < first+or(spec.Replicas, 1); i++ {
+		r, exists := byOrdinal[i]
+		if !exists && i < partition {
+			w.createMember(&exempt, w.member(i))
+		} else if !exists {
+			w.createMember(spec, w.member(i))
+		}
+		if ordered(spec) && !w.available(r) {
+			return
+		}
+	}
+}
+
+// removeMembers scales down, from the highest member. whole means that all members that stay are available.
+func (w *workload) removeMembers(spec *appsv1.StatefulSetSpec, surplus []replica, whole bool) {
+	for i, r := range surplus {
+		if ordered(spec) && (i > 0 || w.terminating(w.member(ordinal(r.Name)+1)) || w.followsKubernetes() && w.serves(r) && !whole) {
+			return
+		}
+		w.remove(r, "was scaled down")
 	}
 }
 
