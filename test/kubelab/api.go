@@ -21,6 +21,11 @@ var ErrNotFound = errors.New("not found")
 // Get reads a path of a cluster's API as its administrator, like kubectl get --raw. Loops use it, because each start of kubectl
 // costs much CPU time.
 func (l *Lab) Get(ctx context.Context, cluster, path string) ([]byte, error) {
+	return l.Request(ctx, cluster, http.MethodGet, path, nil)
+}
+
+// Request is like [Lab.Get] for any method. content is JSON, and for PATCH a merge patch.
+func (l *Lab) Request(ctx context.Context, cluster, method, path string, content []byte) ([]byte, error) {
 	c, err := l.Cluster(cluster)
 	if err != nil {
 		return nil, err
@@ -33,9 +38,12 @@ func (l *Lab) Get(ctx context.Context, cluster, path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, apiURL(site.Address)+path, nil)
+	request, err := http.NewRequestWithContext(ctx, method, apiURL(site.Address)+path, bytes.NewReader(content))
 	if err != nil {
 		return nil, err
+	}
+	if method == http.MethodPatch {
+		request.Header.Set("Content-Type", "application/merge-patch+json")
 	}
 	response, err := client.Do(request)
 	if err != nil {
@@ -44,7 +52,7 @@ func (l *Lab) Get(ctx context.Context, cluster, path string) ([]byte, error) {
 	defer response.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(response.Body, 64<<20))
 	switch response.StatusCode {
-	case http.StatusOK:
+	case http.StatusOK, http.StatusCreated, http.StatusAccepted:
 		return body, err
 	case http.StatusNotFound:
 		return nil, fmt.Errorf("%s: %s: %w", cluster, path, ErrNotFound)
@@ -76,7 +84,9 @@ func (l *Lab) adminClient(node string) (*http.Client, error) {
 	if l.clients == nil {
 		l.clients = map[string]*http.Client{}
 	}
-	l.clients[node] = &http.Client{Timeout: 15 * time.Second, Transport: &http.Transport{DialContext: l.Dialer(lab.ClientSite), TLSClientConfig: config, IdleConnTimeout: 10 * time.Second}}
+	l.clients[node] = &http.Client{Timeout: 15 * time.Second, Transport: &http.Transport{
+		DialContext: l.Dialer(lab.ClientSite), TLSClientConfig: config, IdleConnTimeout: 10 * time.Second, MaxIdleConnsPerHost: 32,
+	}}
 	return l.clients[node], nil
 }
 

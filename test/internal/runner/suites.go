@@ -37,6 +37,7 @@ type test struct {
 const (
 	meshDir       = "test/host"
 	kubernetesDir = "test/kubernetes"
+	judgeDir      = "agent/internal/workloads"
 )
 
 // emulated reports whether another test runs this one under QEMU: TestHosts on its guests' kernel, or TestInstall on arm64.
@@ -94,7 +95,11 @@ func suites(found []goTest) []*suite {
 		{name: "upgrade", has: tagged("upgrade"), flags: "-tags=upgrade -timeout=30m"},
 		{
 			name: "chart", needs: "deps-kubernetes deps-prometheus", flags: "-tags=kubernetes",
-			has: func(t goTest) bool { return t.constraint == "kubernetes" && t.dir != kubernetesDir },
+			has: func(t goTest) bool { return t.constraint == "kubernetes" && t.dir != kubernetesDir && t.dir != judgeDir },
+		},
+		{
+			name: "judge", needs: "deps-kubernetes build", flags: "-tags=kubernetes -parallel=8 -timeout=90m",
+			has: func(t goTest) bool { return t.constraint == "kubernetes" && t.dir == judgeDir },
 		},
 		{
 			name: "kubernetes", needs: "lab-kubernetes", flags: kubernetes,
