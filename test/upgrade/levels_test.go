@@ -141,3 +141,24 @@ func TestRaftFilesOfLevel8Open(t *testing.T) {
 		assert.Contains(t, kinds, kind)
 	}
 }
+
+// level9 is the commit that wrote the fixtures of feature level 9, see testdata/write/workloads.
+const level9 = "d37d25ad"
+
+func TestRaftFilesOfLevel9Open(t *testing.T) {
+	found, err := quorum.Inspect(fixture.Unpack(t, level9, "raft"), slog.New(slog.DiscardHandler))
+	require.NoError(t, err)
+	for _, prefix := range []string{"snap", "log"} {
+		assert.Equal(t, "dev", found.View.NamespaceLabels(prefix)["env"])
+		assert.Len(t, found.View.Builds("localhost/"+prefix+":1"), 1)
+		assert.True(t, found.View.PodServing(prefix+"-serving"))
+	}
+
+	var snapshot bytes.Buffer
+	require.NoError(t, found.View.Snapshot(&snapshot))
+	assert.JSONEq(t, string(read(t, "testdata/"+level9, "state.json")), snapshot.String(), "a field is lost")
+	kinds := roundTripCommands(t, "testdata/"+level9)
+	for _, kind := range []state.Kind{state.KindNameImage, state.KindForgetImage, state.KindDisruptPod, state.KindRestorePod, state.KindStopPod} {
+		assert.Contains(t, kinds, kind)
+	}
+}

@@ -10,9 +10,10 @@
 #        write.sh COMMIT trust      the same of feature level 6
 #        write.sh COMMIT placement  the same of feature level 7
 #        write.sh COMMIT copies     the same of feature level 8
+#        write.sh COMMIT workloads  the same of feature level 9
 #        write.sh COMMIT kubernetes the files of a Kubernetes node
 set -euo pipefail
-commit=${1:?usage: write.sh COMMIT [journal|image|levels|objects|network|trust|placement|copies|kubernetes]}
+commit=${1:?usage: write.sh COMMIT [journal|image|levels|objects|network|trust|placement|copies|workloads|kubernetes]}
 . "$(dirname "$0")/common.sh"
 
 # add_fill DIR adds the function fill to a writer.
@@ -27,7 +28,7 @@ if [ "${2-}" = image ]; then
 	pack image "$scratch/image"
 	exit 0
 fi
-if [[ ${2-} =~ ^(levels|objects|network|trust|placement|copies)$ ]]; then
+if [[ ${2-} =~ ^(levels|objects|network|trust|placement|copies|workloads)$ ]]; then
 	cp -r "$here/$2" "$scratch/tree/cmd/"
 	cp "$here"/stores/{history,must}.go "$scratch/tree/cmd/$2/"
 	add_fill "cmd/$2"
