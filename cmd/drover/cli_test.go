@@ -213,7 +213,8 @@ func TestOutput(t *testing.T) {
 			t.Run(name+"/"+format, func(t *testing.T) {
 				c, code := drover(t, socket, append(args, "--output", format), func(c *cli) { c.in = strings.NewReader(redisPod) })
 				require.Equal(t, exitOK, code, &c.stderr)
-				assert.Empty(t, c.stderr.String())
+				warnings := map[string]string{"checkpoint-restore.table": "Warning: container work ended with code 137\n"}
+				assert.Equal(t, warnings[name+"."+format], c.stderr.String())
 				golden(t, name+"."+format, c.stdout.String())
 			})
 		}
