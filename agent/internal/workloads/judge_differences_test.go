@@ -24,6 +24,7 @@ func (s *scenario) differences(ours, theirs podSet) []difference {
 	onlyOurs, onlyTheirs := ours.without(theirs), theirs.without(ours)
 	isOld := func(p judged) bool { return p.image != s.image() }
 	outdated := s.before.where(isOld).in(unready, warm, available)
+	progress := func(pods podSet) int { return len(pods) - len(pods.where(isOld).in(unready, warm, available)) }
 	noWorse := len(ours.in(available)) >= len(theirs.in(available))
 	deployment, set := s.kind == state.ObjectDeployment, s.kind == state.ObjectStatefulSet
 	return []difference{
@@ -33,13 +34,13 @@ func (s *scenario) differences(ours, theirs podSet) []difference {
 			len(ours) == len(theirs) && len(ours.in(terminating)) == len(theirs.in(terminating))},
 		{"A lost node's pods are kept", noWorse && (s.event == "back" && s.kind != state.ObjectDaemonSet ||
 			s.event == "lost" && strings.Contains(s.strategy, "Recreate")) ||
-			s.kind == state.ObjectJob && s.away[0] != "" && s.event != "unreachable"}, // the next pod may follow after a back-off
+			s.kind == state.ObjectJob && s.lostPods && s.event != "unreachable"}, // the back-off and the failure can show much later
 		{"A broken member is corrected", set && noWorse && len(onlyOurs.in(terminating)) > 0 && len(onlyTheirs.in(unready)) > 0},
 		{"A replaced member starts at once", set && strings.HasSuffix(s.event, gone) && len(onlyTheirs) == 0 && len(onlyOurs) == 1 && onlyOurs[0].is == unready},
 		{"Parallel members wait for each other", set && noWorse && strings.Contains(s.strategy, "Parallel") && len(onlyTheirs.in(terminating)) > 0 &&
 			len(ours.in(available)) < s.replicas},
 		{"A ready daemon waits for its turn", s.kind == state.ObjectDaemonSet && len(ours.where(isOld).in(warm)) > 0},
-		{"A lost node does not hold up a DaemonSet", s.kind == state.ObjectDaemonSet && (s.away[0] != "" && len(outdated) > 0 || s.event == "back")},
+		{"A lost node does not hold up a DaemonSet", s.kind == state.ObjectDaemonSet && (s.away[0] != "" && progress(ours) > progress(theirs) || s.event == "back")},
 	}
 }
 

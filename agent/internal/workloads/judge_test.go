@@ -117,6 +117,7 @@ type scenario struct {
 	away     [2]string // the node that is down, in drover and in Kubernetes
 	before   podSet    // drover's pods before the event
 	shuffled bool      // the sides may have removed or lost pods on different nodes
+	lostPods bool      // a node has been lost with pods on it
 	log      []string
 }
 
@@ -175,7 +176,7 @@ func (s *scenario) identify(pods podSet) podSet {
 	}
 	out := slices.Clone(pods)
 	for i, p := range pods {
-		others := pods.on(p.node).where(func(other judged) bool { return other != p })
+		others := pods.on(p.node).where(func(other judged) bool { return other != p && other.is != terminating && p.is != terminating })
 		if s.kind == state.ObjectStatefulSet {
 			out[i].identity = p.name
 		} else if s.kind == state.ObjectDaemonSet && len(others) > 0 {
@@ -282,7 +283,7 @@ func (s *scenario) next(pods [2]podSet) func(i int, on side) {
 			ours := pick(s, s.nodes()...)
 			for _, theirs := range append([]string{ours}, s.nodes()...) {
 				if pods[0].on(ours).String() == pods[1].on(theirs).String() {
-					s.away = [2]string{ours, theirs}
+					s.away, s.lostPods = [2]string{ours, theirs}, s.lostPods || len(pods[0].on(ours)) > 0
 					return setNode("unreachable", s.away)
 				}
 			}
