@@ -78,12 +78,13 @@ type Fit struct {
 // It only knows the view and the request. The preflight of a move finds out whether the node can really take a running pod.
 func Schedule(v View, r Request) Decision {
 	s := newScheduler(v, r)
-	s.rules, s.seen, s.replicas = s.placementRules(), s.observe(), s.countReplicas(s.siblings())
+	s.rules, s.seen = s.placementRules(), s.observe()
 	s.taken = v.allocations(s.uid(), r.Planned)
 	var d Decision
 	for _, n := range v.candidates(r.To) {
 		d.Nodes = append(d.Nodes, s.fit(n))
 	}
+	s.noteReplicas(d.Nodes)
 	slices.SortStableFunc(d.Nodes, func(a, b Fit) int {
 		return cmp.Or(trueFirst(a.Fits, b.Fits), trueFirst(b.alarmed, a.alarmed), trueFirst(a.hasStandby, b.hasStandby),
 			b.preference-a.preference, a.crowding.compare(b.crowding), trueFirst(a.succeeds, b.succeeds),
@@ -116,7 +117,6 @@ type scheduler struct {
 	from  Node                  // the pod's current node; zero for a new pod
 	taken map[string]Allocation // by node, without the pod
 
-	replicas     replicas
 	knownDomains map[string]map[string]string // caches domains, unless it is nil
 }
 
@@ -168,10 +168,6 @@ func (s scheduler) fit(n Node) Fit {
 	f.Score, f.Reasons = freeShare(n, taken)
 	f.Terms = s.terms(n, taken)
 	f.preference, f.Reasons = ruled.points, append(f.Reasons, ruled.notes...)
-	if f.crowding = s.replicas.at(n); f.crowding.site > 0 {
-		f.Reasons = append(f.Reasons, f.crowding.String())
-	}
-	f.succeeds = s.Pod == nil && s.replicas.outgoing[n.Name]
 	if f.alarmed = n.Alarmed(); f.alarmed {
 		f.Reasons = append(f.Reasons, "it has an alarm")
 	}

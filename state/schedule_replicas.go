@@ -31,6 +31,22 @@ type replicas struct {
 
 func (r replicas) at(n Node) crowding { return crowding{r.byNode[n.Name], r.bySite[n.Site]} }
 
+// noteReplicas adds the pod's replicas to the nodes that fit. A pod that fits nowhere is tried often, and must not count them.
+func (s scheduler) noteReplicas(fits []Fit) {
+	if !slices.ContainsFunc(fits, func(f Fit) bool { return f.Fits }) {
+		return
+	}
+	r := s.countReplicas(s.siblings())
+	for i := range fits {
+		if f := &fits[i]; f.Fits {
+			f.succeeds = s.Pod == nil && r.outgoing[f.Node]
+			if f.crowding = r.at(Node{Name: f.Node, Site: f.Site}); f.crowding.site > 0 {
+				f.Reasons = append(f.Reasons, f.crowding.String())
+			}
+		}
+	}
+}
+
 // siblings returns the other pods of the pod's Deployment or StatefulSet.
 func (s scheduler) siblings() (pods []Pod) {
 	if s.view.t.level < LevelWorkloads {

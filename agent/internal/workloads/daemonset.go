@@ -42,7 +42,10 @@ func (w *workload) daemonSet(spec *appsv1.DaemonSetSpec) {
 	var kept, single []replica
 	busy := 0 // nodes whose new pod is on its way
 	for _, node := range slices.Sorted(maps.Keys(byNode)) {
-		pods := w.settleDaemons(byNode[node], surge > 0)
+		pods := byNode[node]
+		if !w.seen.down(node) { // or nothing tells which of them works
+			pods = w.settleDaemons(pods, surge > 0)
+		}
 		if kept = append(kept, pods...); len(pods) == 0 {
 			w.addDaemon(node, surge > 0, want)
 		}

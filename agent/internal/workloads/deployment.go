@@ -42,7 +42,7 @@ func (w *workload) deployment(spec *appsv1.DeploymentSpec) {
 	recreate := spec.Strategy.Type == appsv1.RecreateDeploymentStrategyType
 	// A pod with a failover policy needs no substitute, and one with volumes can have none.
 	d.lost, d.live = split(w.pods, func(r replica) bool {
-		return d.desired > 0 && !recreate && w.seen.lost(r.pod.Node) && r.pod.Failover == state.FailoverNone && len(r.pod.Needs.Volumes) == 0
+		return d.desired > 0 && !recreate && w.seen.lost(r.pod.Node) && !r.pod.Stopped && r.pod.Failover == state.FailoverNone && len(r.pod.Needs.Volumes) == 0
 	})
 	switch {
 	case spec.Paused && slices.ContainsFunc(w.pods, replica.isOutdated):
@@ -52,7 +52,7 @@ func (w *workload) deployment(spec *appsv1.DeploymentSpec) {
 		d.hold()
 	case recreate:
 		d.recreate()
-	case !w.followsKubernetes(), stopsFirst(d.live, &spec.Template.Spec):
+	case !w.followsKubernetes(), stopsFirst(d.live, &spec.Template.Spec), d.forgetsMove(spec.Template.Spec.NodeName):
 		d.inPlace()
 	default:
 		d.rollOver()
@@ -78,13 +78,19 @@ func (w *workload) versioned(t *corev1.PodTemplateSpec) template {
 	return want
 }
 
+// forgetsMove reports whether an old pod that has left its nodeName could be removed before its successor is placed. That would
+// then go to the node that was drained or lost.
+func (d *deployment) forgetsMove(nodeName string) bool {
+	return nodeName != "" && d.unavailable > 0 && slices.ContainsFunc(d.live, func(r replica) bool { return r.outdated && r.placed() && r.pod.Node != nodeName })
+}
+
 // rollOver starts new pods beside the old ones, and removes those as their successors become available.
 func (d *deployment) rollOver() {
 	old, fresh := split(d.live, replica.isOutdated)
-	stopped, old := split(old, func(r replica) bool { return r.pod.Stopped }) // they keep their files until they are started
-	stopped = d.trim(stopped, d.desired, isSurplus)
-	desired := d.desired - len(stopped)
-	least, most := desired-d.unavailable, desired+d.surge
+	// A stopped pod keeps its files until it is started, and takes no other pod's place.
+	stopped, old := split(old, func(r replica) bool { return r.pod.Stopped })
+	d.trim(stopped, d.desired, isSurplus)
+	desired, least, most := d.desired, d.desired-d.unavailable, d.desired+d.surge
 
 	needed := max(0, least-countOf(fresh, d.available))
 	old = d.trim(old, needed, isReplaced)
@@ -98,7 +104,7 @@ func (d *deployment) rollOver() {
 	if needed == 0 {
 		d.trim(lost, 0, isReplaced)
 	}
-	d.live = slices.Concat(fresh, stopped, old)
+	d.live = slices.Concat(fresh, old)
 	if i := slices.IndexFunc(fresh, func(r replica) bool { return strings.Contains(r.Status.Reason, "no node fits") }); i >= 0 && len(old) > 0 && d.unavailable == 0 {
 		d.status.Reason = "pod " + fresh[i].QualifiedName() + " has to start beside the old pods, unless you set maxUnavailable: " + fresh[i].Status.Reason
 	}

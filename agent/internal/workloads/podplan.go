@@ -87,11 +87,13 @@ func (p placement) predecessorNode() (node string) {
 	var nodes []string
 	for _, o := range p.view.ObjectsOwnedBy(p.object.Owner) {
 		other, placed := p.assumed.Pod(o.QualifiedName())
-		switch t := templateOf(other.Manifest); {
+		switch {
 		case !placed:
-		case t.Labels[versionLabel] == version:
+		case p.assumed.PodLabels(other.Name)[versionLabel] == version:
 			waiting[other.Node]--
-		case t.Spec.NodeName == p.manifest.NodeName():
+		case slices.Contains(nodes, other.Node):
+			waiting[other.Node]++
+		case templateOf(other.Manifest).Spec.NodeName == p.manifest.NodeName():
 			waiting[other.Node]++
 			nodes = append(nodes, other.Node)
 		}

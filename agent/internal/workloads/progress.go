@@ -29,8 +29,10 @@ func (w *workload) watchProgress(spec *appsv1.DeploymentSpec) {
 	default:
 		now.Started = before.Started
 	}
-	// Earlier releases accepted a long minReadySeconds without a longer deadline.
-	deadline := max(or(spec.ProgressDeadlineSeconds, defaultProgressDeadline), int(spec.MinReadySeconds)+2)
+	deadline := or(spec.ProgressDeadlineSeconds, defaultProgressDeadline)
+	if least := int(spec.MinReadySeconds); deadline <= least { // Kubernetes refuses that, but earlier releases did not
+		deadline = least + defaultProgressDeadline
+	}
 	if w.seen.now.Sub(now.Started).Seconds() <= float64(deadline) {
 		return
 	}

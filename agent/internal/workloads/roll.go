@@ -62,7 +62,7 @@ func awaitedMember(v state.View, member state.Object, ready cluster.Readiness) (
 	decode(&workload{object: set}, func(spec *appsv1.StatefulSetSpec) {
 		serving := slices.DeleteFunc(v.ObjectsOwnedBy(member.Owner), func(o state.Object) bool {
 			p, _ := v.Pod(o.QualifiedName())
-			return !v.PodReady(p.UID) || ready(p.Node) != ""
+			return !isMember(spec, o.Name) || !v.PodReady(p.UID) || ready(p.Node) != ""
 		})
 		if desired := or(spec.Replicas, 1); desired-len(serving) >= memberLimit(spec) {
 			why = fmt.Sprintf("it is replaced when the other members are ready: only %d of %d are", len(serving), desired)

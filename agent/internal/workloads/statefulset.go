@@ -13,10 +13,7 @@ import (
 )
 
 func (w *workload) statefulSet(spec *appsv1.StatefulSetSpec) {
-	first, desired, partition := 0, or(spec.Replicas, 1), 0
-	if spec.Ordinals != nil {
-		first = int(spec.Ordinals.Start)
-	}
+	first, desired, partition := firstOrdinal(spec), or(spec.Replicas, 1), 0
 	if rolling := spec.UpdateStrategy.RollingUpdate; rolling != nil {
 		partition = or(rolling.Partition, 0)
 	}
@@ -28,7 +25,7 @@ func (w *workload) statefulSet(spec *appsv1.StatefulSetSpec) {
 		return w.memberPod(spec, name)
 	}
 	slices.SortFunc(w.pods, func(a, b replica) int { return ordinal(b.Name) - ordinal(a.Name) })
-	kept, surplus := split(w.pods, func(r replica) bool { return first <= ordinal(r.Name) && ordinal(r.Name) < first+desired })
+	kept, surplus := split(w.pods, func(r replica) bool { return isMember(spec, r.Name) })
 	w.compare(kept, want)
 	held := w.awaitsClaim(kept, want)
 	if !held {
@@ -45,6 +42,19 @@ func (w *workload) statefulSet(spec *appsv1.StatefulSetSpec) {
 	if !held {
 		w.roll(kept, memberLimit(spec), missing, want)
 	}
+}
+
+func firstOrdinal(spec *appsv1.StatefulSetSpec) int {
+	if spec.Ordinals == nil {
+		return 0
+	}
+	return int(spec.Ordinals.Start)
+}
+
+// isMember reports whether the pod of that name should stay.
+func isMember(spec *appsv1.StatefulSetSpec, name string) bool {
+	i := ordinal(name) - firstOrdinal(spec)
+	return 0 <= i && i < or(spec.Replicas, 1)
 }
 
 func ordered(spec *appsv1.StatefulSetSpec) bool {
@@ -75,7 +85,8 @@ func (w *workload) addMembers(spec *appsv1.StatefulSetSpec, kept []replica, firs
 		} else if !exists {
 			w.createMember(spec, w.member(i))
 		}
-		if ordered(spec) && !w.available(r) {
+		waits := r.ready() && !r.current() // to be replaced, which needs all other members
+		if ordered(spec) && !w.available(r) && !waits {
 			return
 		}
 	}

@@ -32,7 +32,7 @@ func (w *workload) trim(pods []replica, n int, why string) (kept []replica) {
 // worth has the keys by which Kubernetes chooses surplus pods, in their order.
 type worth struct {
 	replica
-	health         int
+	stage          int
 	version        string
 	cost           int64
 	onNode, atSite int // how many worthier pods are there
@@ -44,15 +44,21 @@ func (w *workload) byWorth(pods []replica) []replica {
 	for i, r := range pods {
 		t := templateOf(r.Manifest)
 		cost, _ := strconv.ParseInt(t.Annotations[corev1.PodDeletionCost], 10, 32) // anything else counts as 0
-		all[i], listed[r.UID] = worth{replica: r, health: w.health(r), version: t.Labels[versionLabel], cost: cost}, true
+		all[i], listed[r.UID] = worth{replica: r, stage: w.stage(r), version: t.Labels[versionLabel], cost: cost}, true
 		if first, known := introduced[all[i].version]; !known || r.Created.Before(first) {
 			introduced[all[i].version] = r.Created
 		}
 	}
 	order := func() {
 		slices.SortStableFunc(all, func(a, b worth) int {
-			return cmp.Or(b.health-a.health, introduced[b.version].Compare(introduced[a.version]), cmp.Compare(b.cost, a.cost),
-				a.onNode-b.onNode, a.atSite-b.atSite, a.report.Restarts()-b.report.Restarts(), a.Created.Compare(b.Created), a.pod.Created.Compare(b.pod.Created))
+			older, version := cmp.Or(a.Created.Compare(b.Created), a.pod.Created.Compare(b.pod.Created)), introduced[b.version].Compare(introduced[a.version])
+			if !w.followsKubernetes() {
+				return cmp.Or(b.stage-a.stage, older)
+			}
+			if a.stage == stageServing { // a new leader can't tell yet whether the newer version ever stays ready
+				version = -version
+			}
+			return cmp.Or(b.stage-a.stage, version, cmp.Compare(b.cost, a.cost), a.onNode-b.onNode, a.atSite-b.atSite, a.report.Restarts()-b.report.Restarts(), older)
 		})
 	}
 	// rank numbers the pods of each domain, after the workload's other pods there.
@@ -79,9 +85,30 @@ func (w *workload) byWorth(pods []replica) []replica {
 	return sorted
 }
 
-// health counts the stages that a pod has reached. Without minReadySeconds a ready pod has reached all: one that has just returned
-// with its node is then kept instead of its substitute.
-func (w *workload) health(r replica) int {
-	stages := []bool{!w.seen.down(r.pod.Node), r.placed(), r.report.Phase != api.PodPending, w.serves(r), r.ready(), w.minReady == 0 || w.available(r), false}
-	return slices.Index(stages, false)
+// The stages that a pod goes through.
+const (
+	stageUnreachable = iota
+	stageUnplaced
+	stagePending
+	stageRunning
+	stageServing
+	stageAvailable
+)
+
+func (w *workload) stage(r replica) int {
+	switch {
+	case w.seen.down(r.pod.Node):
+		return stageUnreachable
+	case !r.placed():
+		return stageUnplaced
+	case !w.followsKubernetes(), w.available(r):
+		return stageAvailable
+	case r.ready() && w.minReady == 0 && !r.outdated: // one that has just returned with its node is kept instead of its substitute
+		return stageAvailable
+	case w.serves(r):
+		return stageServing
+	case r.report.Phase == api.PodPending:
+		return stagePending
+	}
+	return stageRunning
 }

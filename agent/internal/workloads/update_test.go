@@ -81,7 +81,7 @@ func TestAnUpdateWaitsForAMovingOrStoppedPod(t *testing.T) {
 		abort := m.beginMove(pods[0])
 		m.must(state.StopPod{Name: pods[1].Name, UID: pods[1].UID, Stopped: true})
 		require.Equal(t, Progressing, m.apply(state.ObjectDeployment, "web", replicas(2, runs("v2"))).Phase)
-		require.Equal(t, []string{"v1", "v1", "v2"}, m.images())
+		require.Equal(t, []string{"v1", "v1", "v2", "v2"}, m.images())
 		abort()
 		m.must(state.StopPod{Name: pods[1].Name, UID: pods[1].UID})
 		m.pass(time.Minute)
