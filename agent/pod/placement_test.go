@@ -71,7 +71,7 @@ func TestBadPlacementRules(t *testing.T) {
 		"limit of 1024":            node("{key: a, operator: In, values: [" + strings.Repeat("a,", 1024) + "]}"),
 		"topologyKey":              pod("{labelSelector: {}}"),
 		`"Gt" is not one of`:       pod(`{topologyKey: a, labelSelector: {matchExpressions: [{key: a, operator: Gt, values: ["1"]}]}}`),
-		"has only the label":       pod("{topologyKey: a, namespaceSelector: {matchLabels: {team: a}}}"),
+		"only by the label":        pod("{topologyKey: a, namespaceSelector: {matchLabels: {team: a}}}"),
 		"weight: 0 is not between": "affinity: {nodeAffinity: {PREFERRED: [{preference: {}}]}}",
 		"maxSkew: must be":         "topologySpreadConstraints: [{topologyKey: a}]",
 		"minDomains: must be":      "topologySpreadConstraints: [{topologyKey: a, maxSkew: 1, minDomains: 2, whenUnsatisfiable: ScheduleAnyway}]",
