@@ -11,9 +11,9 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/drover-mesh/drover/state"
-	corev1 "k8s.io/api/core/v1"
 )
 
 func sample(tb testing.TB, name string) string {

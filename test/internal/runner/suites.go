@@ -95,7 +95,9 @@ func suites(found []goTest) []*suite {
 		{name: "upgrade", has: tagged("upgrade"), flags: "-tags=upgrade -timeout=30m"},
 		{
 			name: "chart", needs: "deps-kubernetes deps-prometheus", flags: "-tags=kubernetes",
-			has: func(t goTest) bool { return t.constraint == "kubernetes" && t.dir != kubernetesDir && t.dir != judgeDir },
+			has: func(t goTest) bool {
+				return t.constraint == "kubernetes" && t.dir != kubernetesDir && t.dir != judgeDir
+			},
 		},
 		{
 			name: "judge", needs: "deps-kubernetes build", flags: "-tags=kubernetes -parallel=8 -timeout=90m",
