@@ -1,6 +1,7 @@
 package pod
 
 import (
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -33,8 +34,8 @@ func (r *Runtime) applyFSGroup(s Spec) error {
 	return nil
 }
 
-// chgrpTree works from the leaves up, so a correct root proves that the whole tree is done. Nothing else may be using
-// the directory.
+// chgrpTree works from the leaves up, so a correct root proves that the whole tree is done. Another pod may be using the
+// directory, and can remove any file or replace it by a link.
 func chgrpTree(dir string, group int, unlessRoot bool) error {
 	if unlessRoot {
 		info, err := os.Stat(dir)
@@ -45,40 +46,61 @@ func chgrpTree(dir string, group int, unlessRoot bool) error {
 			return nil
 		}
 	}
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
 	var dirs []string
-	err := filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
+	err = filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil {
-			return err
+			return unlessGone(err)
 		}
 		if entry.IsDir() {
 			dirs = append(dirs, path)
 			return nil
 		}
-		return chgrpFile(path, group)
+		return unlessGone(chgrpFile(root, path, group))
 	})
 	for i := len(dirs) - 1; i >= 0 && err == nil; i-- {
-		err = chgrpFile(dirs[i], group)
+		err = unlessGone(chgrpFile(root, dirs[i], group))
+	}
+	return err
+}
+
+func unlessGone(err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
 	}
 	return err
 }
 
 // chgrpFile skips what is already correct, because on an overlay any change copies the file up.
-func chgrpFile(path string, group int) error {
-	info, err := os.Lstat(path)
+func chgrpFile(root *os.Root, path string, group int) error {
+	name, err := filepath.Rel(root.Name(), path)
+	if err != nil {
+		return err
+	}
+	file, err := root.OpenFile(name, unix.O_PATH|unix.O_NOFOLLOW, 0)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	info, err := file.Stat()
 	if err != nil {
 		return err
 	}
 	owner, bits := ownership(info)
 	if int(owner.Gid) != group {
-		if err := os.Lchown(path, -1, group); err != nil {
-			return err
+		if err := unix.Fchownat(int(file.Fd()), "", -1, group, unix.AT_EMPTY_PATH); err != nil {
+			return &fs.PathError{Op: "chown", Path: path, Err: err}
 		}
 	}
 	if info.Mode()&fs.ModeSymlink != 0 || runc.Mode(info)&bits == bits {
 		return nil
 	}
 	// Use the mode from before the chown, which clears the set-ID bits.
-	return unix.Chmod(path, owner.Mode&0o7777|bits)
+	return unix.Chmod(fmt.Sprintf("/proc/self/fd/%d", file.Fd()), owner.Mode&0o7777|bits)
 }
 
 // ownership returns a file's owner and the mode bits that the group needs.

@@ -73,11 +73,20 @@ func RemoveVolume(data string) error {
 var ghostFile = regexp.MustCompile(`\.cr\.[0-9a-f]+\.ghost$`)
 
 // RemoveGhostFiles removes the ghost files that a killed restore has left in dir; they would make the next restore
-// fail. It removes them by the same relative path under through, which is dir itself or an overlay of it.
+// fail. It removes them by the same relative path under through, which is dir itself or an overlay of it. A pod that shares
+// the directory may be changing it.
 func RemoveGhostFiles(dir, through string) error {
+	root, err := os.OpenRoot(through)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
 	return filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
 		if err == nil && ghostFile.MatchString(path) {
-			err = os.RemoveAll(filepath.Join(through, strings.TrimPrefix(path, dir)))
+			err = root.RemoveAll(filepath.Join(".", strings.TrimPrefix(path, dir)))
 		}
 		return err
 	})

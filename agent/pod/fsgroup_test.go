@@ -1,0 +1,27 @@
+package pod
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// Another pod of the volume has replaced a directory and a file by links, after the walk had listed them.
+func TestFSGroupStaysInItsVolume(t *testing.T) {
+	volume, outside := t.TempDir(), t.TempDir()
+	secret := filepath.Join(outside, "secret")
+	require.NoError(t, os.WriteFile(secret, nil, 0o600))
+	require.NoError(t, os.Symlink(outside, filepath.Join(volume, "dir")))
+	require.NoError(t, os.Symlink(secret, filepath.Join(volume, "file")))
+	root, err := os.OpenRoot(volume)
+	require.NoError(t, err)
+	defer root.Close()
+
+	require.Error(t, chgrpFile(root, filepath.Join(volume, "dir", "secret"), os.Getgid()))
+	require.NoError(t, chgrpFile(root, filepath.Join(volume, "file"), os.Getgid()))
+	info, err := os.Stat(secret)
+	require.NoError(t, err)
+	require.EqualValues(t, 0o600, info.Mode())
+}
