@@ -118,3 +118,13 @@ func TestAFailedProbeIsQuotedAndRenewsTheRoot(t *testing.T) {
 	m.awaitEvents(t, m.adminSite("fra"), since, "Unhealthy app: container a failed its liveness probe: sh exited with code 3: no login with ***; stopping it")
 	m.requireStarts(t, "app", "a", 2, 1)
 }
+
+func TestAnOOMKillRenewsTheRoot(t *testing.T) {
+	m := begin(t)
+	require.NoError(t, m.load(t.Context(), m.adminSite("fra"), "nginx", images["nginx"]))
+	m.applyAll(t, strings.Replace(twoRoots("app", "", "resources: {limits: {memory: 32Mi}}"), "done'", "done; exec tail /dev/zero'", 1))
+	m.requireStarts(t, "app", "a", 1, 1)
+	m.touch(t, m.awaitSettled(t, "app"), "a", "/tmp/exit")
+	m.awaitOutput(t, m.adminSite("ams"), "OOMKilled", "pod", "get", "app", "-o", "json")
+	m.requireStarts(t, "app", "a", 2, 1)
+}
