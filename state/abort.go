@@ -41,6 +41,7 @@ func (m *Machine) abort(g Migration, reason string) {
 	pod.Migration = ""
 	m.putPod(pod)
 	m.finish(g, Aborted, reason)
+	m.settleVolumes(pod.Needs.Volumes...)
 }
 
 // abortUnknown aborts a migration that has no record, either because its Reserve has not arrived or because the record was

@@ -74,6 +74,9 @@ func (c AbortAndFailover) apply(m *Machine) Result {
 	if g.Phase == Activated {
 		phase = FailedOver
 	}
+	if frozen {
+		m.abandonReaders(g)
+	}
 	m.finish(g, phase, c.Reason)
 	m.keepLeftFiles(pod, c.To, c.At)
 	m.restart(pod, c.To, epoch, origin)

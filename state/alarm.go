@@ -161,9 +161,10 @@ func (c Protect) apply(m *Machine) Result {
 		return refused("there is no pod with the UID %s", c.UID)
 	case c.End && pod.Standby != nil && pod.Standby.ForAlarm:
 		pod.Standby = nil
-	case !c.End && pod.Standby == nil && pod.Needs.Pinned == "":
+	case !c.End && pod.Standby == nil && pod.Needs.Pinned == "" && len(pod.Borrowed) == 0 && m.View().CheckStandby(pod) == "":
 		pod.Standby = &Standby{Every: DefaultStandby, ForAlarm: true}
 	}
 	m.putPod(pod)
+	m.settleVolumes(pod.Needs.Volumes...)
 	return m.succeed(pod.Name, pod.Migration)
 }

@@ -117,6 +117,9 @@ func (c ChangeObjects) apply(m *Machine) Result {
 				return refused("%s", reason)
 			}
 			draft.putObject(o)
+			if o.Kind == ObjectPod && !o.Status.Finished.IsZero() {
+				draft.settleVolumes(table.At(draft.t.pods, o.QualifiedName()).Needs.Volumes...)
+			}
 		}
 	}
 	if draft.t.services != m.t.services { // every write makes a new tree

@@ -23,7 +23,7 @@ type ColdMove struct {
 	UID        string   `json:"uid,omitempty"`
 	Epoch      uint64   `json:"epoch,omitempty"`
 	Containers []string `json:"containers,omitempty"`
-	// Volumes are the pod's named volumes, or the one that moves.
+	// Volumes are those that the pod holds, or the one that moves.
 	Volumes []string `json:"volumes,omitempty"`
 	// Phase is Reserved, Done or Aborted.
 	Phase MigrationPhase `json:"phase"`
@@ -79,7 +79,7 @@ func (c BeginColdMove) apply(m *Machine) Result {
 	}
 	g := ColdMove{ID: c.ID, Source: c.Source, Target: c.Target, UID: c.UID, Volumes: []string{c.Volume}, Phase: Reserved}
 	if pod, ok := m.View().PodByUID(c.UID); ok {
-		g.Pod, g.Epoch, g.Volumes = pod.Name, c.Epoch, pod.Needs.Volumes
+		g.Pod, g.Epoch, g.Volumes = pod.Name, c.Epoch, pod.HeldVolumes()
 		for _, container := range pod.Containers {
 			g.Containers = append(g.Containers, container.Name)
 		}
@@ -125,7 +125,10 @@ func (v View) checkColdMove(g ColdMove) (reason string) {
 	case pod.Needs.Pinned != "":
 		return fmt.Sprintf("%s can't leave %s: %s", g, pod.Node, pod.Needs.Pinned)
 	}
-	return cmp.Or(v.Closed(g.Target, pod.UID, pod.Needs), v.checkAntiAffinity(pod, g.Target))
+	if len(pod.Borrowed) > 0 && !v.Idle(pod) {
+		return fmt.Sprintf("%s shares volume %s: stop it first", g, pod.Borrowed[0])
+	}
+	return cmp.Or(v.Closed(g.Target, pod.UID, pod.Needs), v.checkAntiAffinity(pod, g.Target), v.checkCompany(pod, g.Target, Group{}))
 }
 
 // EndColdMove commits or aborts a cold move: the first in the log wins. The source commits once the target has everything on disk.
@@ -164,6 +167,7 @@ func (m *Machine) commitColdMove(g ColdMove) {
 	pod, ok := m.View().PodByUID(g.UID)
 	if !ok {
 		m.putVolume(Volume{Name: g.Volumes[0], Node: g.Target})
+		m.settleVolumes(g.Volumes...)
 		return
 	}
 	pod.Node, pod.Epoch = g.Target, pod.Epoch+1
@@ -173,6 +177,7 @@ func (m *Machine) commitColdMove(g ColdMove) {
 	}
 	m.putPod(pod)
 	m.placeVolumes(pod)
+	m.settleVolumes(pod.Needs.Volumes...)
 }
 
 // ForgetColdMove removes the record of an ended move. Node proposes it after removing the spare copy. It is idempotent.
@@ -215,6 +220,9 @@ func (m *Machine) forgetSpareCopies(node string) {
 
 // checkSpareCopies keeps a pod and its volumes from a node that may yet remove files of the same names.
 func (v View) checkSpareCopies(node, uid string, volumes []string) (reason string) {
+	if pod, _ := v.PodByUID(uid); len(pod.Borrowed) > 0 { // it may follow a volume that is still on its way
+		volumes = pod.HeldVolumes()
+	}
 	for _, g := range table.All(v.t.coldMoves) {
 		if g.Spare() == node && g.carries(uid, volumes) {
 			return fmt.Sprintf("node %s has not finished an earlier move of %s: try again later", node, g)

@@ -19,10 +19,15 @@ func (c Complete) apply(m *Machine) Result {
 	}
 	switch g.Phase {
 	case Activated:
+		for _, other := range m.View().MovingWith(g) {
+			other.NoReturn = true
+			m.putMigration(other)
+		}
 		pod := table.At(m.t.pods, g.Pod)
 		pod.Migration, pod.DrainedFrom = "", drainedFrom(pod, g)
 		m.putPod(pod)
 		m.finish(g, Done, "")
+		m.settleVolumes(pod.Needs.Volumes...)
 		return m.succeed(g.Pod, g.ID)
 	case Done:
 		return m.succeed(g.Pod, g.ID)

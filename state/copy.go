@@ -95,7 +95,7 @@ func (m *Machine) keepLeftFiles(pod Pod, to string, at time.Time) {
 	if len(c.Containers) > 0 {
 		m.addCopy(c)
 	}
-	for _, name := range pod.Needs.Volumes {
+	for _, name := range pod.HeldVolumes() {
 		if c.Kind, c.Volume = CopyLeft, name; to != pod.Node {
 			m.addCopy(c)
 		}
@@ -118,7 +118,7 @@ func (v View) checkCopies(node, uid string, volumes []string) (reason string) {
 
 // Obstructs reports whether a copy keeps a pod and its volumes from the copy's node, until that node has set the files aside.
 func (v View) Obstructs(c Copy, uid string, volumes []string) bool {
-	isThere := func(name string) bool { return table.At(v.t.volumes, name) == Volume{Name: name, Node: c.Node} } // see abandon
+	isThere := func(name string) bool { return v.unwritten(name, c.Node) } // see abandon
 	return c.Pending && c.Kind != CopyStandby && (c.UID == uid || slices.Contains(volumes, c.Volume) || c.Deleting && slices.ContainsFunc(volumes, isThere))
 }
 
@@ -161,6 +161,7 @@ func (m *Machine) useCopy(c Copy, volume string) {
 	m.putCopy(c)
 	m.abortColdMoves("", volume)
 	m.putVolume(Volume{Name: volume, Node: c.Node})
+	m.settleVolumes(volume)
 }
 
 // DeleteCopy asks a copy's node to remove it. It is idempotent.

@@ -51,7 +51,7 @@ func (m *Machine) dropStandbyCopies(volumes ...string) {
 func (v View) awaitingPods() (all []Pod) {
 	unused := map[string]Copy{}
 	for _, c := range table.All(v.t.copies) {
-		if volume, ok := v.Volume(c.Volume); ok && c.FailsOver && c.Kept() && volume.Pod == "" && volume.Node != c.Node {
+		if volume, ok := v.Volume(c.Volume); ok && c.FailsOver && c.Kept() && v.unwritten(c.Volume, volume.Node) && volume.Node != c.Node {
 			unused[c.Volume] = c
 		}
 	}
@@ -175,7 +175,7 @@ func (m *Machine) continueVolumes(pod Pod) (reason string) {
 	for _, name := range pod.Needs.Volumes {
 		s, ok := m.View().StandbyCopy(name)
 		switch {
-		case table.At(m.t.volumes, name) != Volume{Name: name, Node: pod.Node}:
+		case !m.View().unwritten(name, pod.Node):
 			return "volume " + name + " is in use, or on another node"
 		case !ok || s.Node == pod.Node || to != "" && s.Node != to:
 			return "no other node has a standby of all its volumes"

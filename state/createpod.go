@@ -77,11 +77,15 @@ func (c CreatePod) apply(m *Machine) Result {
 	if reason := m.View().checkAntiAffinity(pod, c.Node); reason != "" {
 		return refused("%s", reason)
 	}
+	if reason := m.View().checkSharing(pod); reason != "" {
+		return refused("%s", reason)
+	}
+	if reason := m.View().checkSoleUser(pod); c.Checkpoint != "" && reason != "" {
+		return refused("%s", reason)
+	}
 	pod.KubeletEnv = m.t.level >= LevelWorkloads
 	m.usePermit(PermitCreate, pod.Name)
-	if pod.Standby == nil {
-		m.dropStandbyCopies(pod.Needs.Volumes...)
-	}
+	m.outdateStandbyCopies(pod, c.Checkpoint != "")
 	if c.Checkpoint != "" {
 		m.restart(pod, c.Node, 1, Origin{
 			From: c.Node, Kind: OriginCheckpoint, Checkpoint: c.Checkpoint, Taken: canonicalTime(c.Taken), At: c.Created, Reason: "somebody has asked for it",
@@ -89,7 +93,7 @@ func (c CreatePod) apply(m *Machine) Result {
 		return m.succeed(c.Name, "")
 	}
 	m.putPod(pod)
-	m.placeVolumes(pod)
+	m.claimVolumes(pod)
 	return m.succeed(c.Name, "")
 }
 

@@ -55,4 +55,5 @@ func (m *Machine) removePod(pod Pod) {
 	}
 	m.freeVolumes(pod)
 	m.dropPod(pod)
+	m.settleVolumes(pod.Needs.Volumes...)
 }

@@ -106,14 +106,21 @@ func (m *Machine) checkNewOwner(pod Pod, from, to string) (reason string) {
 
 // restart begins a new incarnation of the pod, on that node and at that epoch.
 func (m *Machine) restart(pod Pod, node string, epoch uint64, o Origin) {
+	pod = m.reincarnate(pod, node, epoch, o)
+	m.putPod(pod)
+	m.placeVolumes(pod)
+	m.settleVolumes(pod.Needs.Volumes...)
+}
+
+// reincarnate returns the record for restart.
+func (m *Machine) reincarnate(pod Pod, node string, epoch uint64, o Origin) Pod {
 	o.Epoch, o.At, o.Reason, o.Lost = epoch, canonicalTime(o.At), clip(o.Reason, maxReason), clip(pod.describeLoss(o), maxReason)
 	pod.Node, pod.Epoch, pod.Migration, pod.DrainedFrom, pod.Origin = node, epoch, "", "", &o
 	m.setReady(pod.UID, false)
 	if o.Kind != OriginFrozen {
 		pod.Standby = pod.Standby.settings() // the standby belongs to the previous incarnation
 	}
-	m.putPod(pod)
-	m.placeVolumes(pod)
+	return pod
 }
 
 // describeLoss tells the user what the pod loses by restarting from o.

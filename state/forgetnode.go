@@ -76,6 +76,7 @@ func (c ForgetNode) apply(m *Machine) Result {
 // takeData drops the node's pods, volumes and copies, except for what continues from a standby.
 func (c ForgetNode) takeData(m *Machine) (reason string) {
 	for _, pod := range m.View().PodsAt(c.Name) {
+		pod = table.At(m.t.pods, pod.Name) // an earlier pod may have taken its volume away
 		s := pod.Standby
 		if !c.UseStandbys || !pod.hasStandby() || pod.Deleting || s.Node == c.Name || !table.Has(m.t.nodes, s.Node) {
 			m.keepStandbyVolumes(pod)

@@ -18,6 +18,7 @@ type indexes struct {
 	podsDrained   nameIndex                 // by Pod.DrainedFrom
 	podsByStandby nameIndex                 // by the node that has their standby
 	podsByOrigin  nameIndex                 // by Origin.From
+	podsByVolume  nameIndex
 	volumesByNode nameIndex
 	usage         table.Map[string, nodeUsage] // of the nodes that have pods
 	open          table.Map[string, struct{}]  // IDs of the open migrations
@@ -72,6 +73,9 @@ func (m *Machine) putPod(pod Pod) {
 		for _, port := range pod.Needs.HostPorts {
 			t.podsByPort.add(port.String(), pod.Name)
 		}
+		for _, volume := range pod.Needs.Volumes {
+			t.podsByVolume.add(volume, pod.Name)
+		}
 		t.indexPlacement(pod)
 	case old.Node != pod.Node || old.Migration != pod.Migration || old.DrainedFrom != pod.DrainedFrom:
 		t.unindexPlacement(old)
@@ -116,6 +120,9 @@ func (m *Machine) dropPod(pod Pod) {
 	m.retireAddress(pod)
 	for _, port := range pod.Needs.HostPorts {
 		t.podsByPort.remove(port.String(), pod.Name)
+	}
+	for _, volume := range pod.Needs.Volumes {
+		t.podsByVolume.remove(volume, pod.Name)
 	}
 	t.unindexPlacement(pod)
 }
@@ -165,7 +172,7 @@ func (m *Machine) putMigration(g Migration) {
 
 // finish closes a migration, and drops the oldest finished one if there are too many.
 func (m *Machine) finish(g Migration, phase MigrationPhase, reason string) {
-	g.Phase, g.Reason = phase, clip(reason, maxReason)
+	g.Phase, g.Reason, g.Returning = phase, clip(reason, maxReason), nil
 	m.putMigration(g)
 	m.t.finished = append(m.t.finished, g.ID)
 	if len(m.t.finished) > FinishedMigrations {

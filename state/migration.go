@@ -42,6 +42,10 @@ type Migration struct {
 	Phase MigrationPhase `json:"phase"`
 	// Group is the ID of the [Group] that decides this migration, or "".
 	Group string `json:"group,omitempty"`
+	// Returning is a [Return] that waits for those of [View.MovingWith], or nil. It must not be modified.
+	Returning *Return `json:"returning,omitempty"`
+	// NoReturn means that one of those has completed, so that the shared volumes on the source are stale.
+	NoReturn bool `json:"noReturn,omitempty"`
 	// Drain means that the source was cordoned when the migration began, see [Pod.DrainedFrom].
 	Drain bool `json:"drain,omitempty"`
 	// Reason tells the user why the migration was aborted, returned or failed over.

@@ -16,6 +16,8 @@ type Pod struct {
 	// Containers are the init containers in manifest order, followed by the others.
 	Containers []Container `json:"containers"`
 	Needs      Needs       `json:"needs"`
+	// Borrowed are those of Needs.Volumes that another pod holds, or that are on another node. It must not be modified.
+	Borrowed []string `json:"borrowed,omitempty"`
 	// Addr is the pod's permanent address at every site. It is IPv4, unless the pod is IPv6-only.
 	Addr netip.Addr `json:"addr"`
 	// Addr6 is the IPv6 address of a dual-stack pod, or the zero Addr.
@@ -34,7 +36,7 @@ type Pod struct {
 	Next *CreatePod `json:"next,omitempty"`
 	// Stopped means that no container may run until the pod is started again.
 	Stopped bool `json:"stopped,omitempty"`
-	// StopReason tells the user why the pod's node has stopped it. It is "" if a user has.
+	// StopReason tells the user why drover has stopped the pod. It is "" if a user has.
 	StopReason string `json:"stopReason,omitempty"`
 	// FreshRoots means that a container restarts on a fresh root file system after its own exit. [CreatePod] sets it for an applied
 	// pod from [LevelWorkloads] on. Other pods may rely on keeping their files.

@@ -177,6 +177,7 @@ func (m *rebalanceMesh) view() View {
 	for _, i := range m.stale {
 		m.Spend(writeWork)
 		m.draft.putPod(m.pods[i])
+		m.draft.placeVolumes(m.pods[i])
 	}
 	m.stale = m.stale[:0]
 	return m.draft.View()

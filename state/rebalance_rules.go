@@ -76,7 +76,16 @@ func (p Placement) concerns(pod podMeta) bool {
 // related reports whether the places of other pods can matter to a pod's rules, or its place to theirs.
 func (m *rebalanceMesh) related(i int) bool {
 	p, meta := m.pods[i].Needs.placement(), &m.metas[i]
-	return len(p.Pods)+len(p.Spread)+len(meta.policy.MaxLatency) > 0 || len(m.watchersOf(i)) > 0 || m.boundTo[meta.name]
+	return len(p.Pods)+len(p.Spread)+len(meta.policy.MaxLatency) > 0 || len(m.watchersOf(i)) > 0 || m.boundTo[meta.name] || len(m.company(i)) > 0
+}
+
+// company returns the pods that share volumes with a pod, and must move with it.
+func (m *rebalanceMesh) company(i int) []Pod {
+	if len(m.pods[i].Needs.Volumes) == 0 {
+		return nil
+	}
+	pods, _ := m.draft.View().needsCompany(m.pods[i])
+	return pods
 }
 
 // watchersOf returns the pods with an affinity or spread rule that matches a pod.
@@ -95,7 +104,7 @@ func (m *rebalanceMesh) watchersOf(i int) []int {
 	return found
 }
 
-// ties returns edges between pods that a latency bound or an affinity holds together.
+// ties returns edges between pods that a latency bound, an affinity or a volume holds together.
 func (m *rebalanceMesh) ties() (edges []score.Edge) {
 	for i, pod := range m.pods {
 		tied := 0
@@ -103,6 +112,9 @@ func (m *rebalanceMesh) ties() (edges []score.Edge) {
 			if j, ok := m.podIndex[other.Name]; ok && tied < MaxGroup {
 				edges, tied = append(edges, score.Edge{A: i, B: j, Tied: true}), tied+1
 			}
+		}
+		for _, other := range m.company(i) {
+			tie(other)
 		}
 		if m.metas[i].policy.bindsPods() {
 			m.scheduler(i, nil).eachBoundPod(func(other Pod, _ time.Duration) { tie(other) })

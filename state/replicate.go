@@ -39,7 +39,11 @@ func (c Replicate) apply(m *Machine) Result {
 	case pod.Needs.Pinned != "":
 		return m.refuse(pod.Name, pod.Migration, "pod %s can't leave %s: %s", pod.Name, pod.Node, pod.Needs.Pinned)
 	}
+	if reason := m.View().CheckStandby(pod); next != nil && reason != "" {
+		return m.refuse(pod.Name, pod.Migration, "%s", reason)
+	}
 	pod.Standby = next
 	m.putPod(pod)
+	m.settleVolumes(pod.Needs.Volumes...)
 	return m.succeed(pod.Name, pod.Migration)
 }

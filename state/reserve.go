@@ -52,7 +52,9 @@ func (c Reserve) apply(m *Machine) Result {
 	case pod.Needs.Pinned != "":
 		return m.refuse(pod.Name, "", "pod %s can't leave %s: %s", pod.Name, pod.Node, pod.Needs.Pinned)
 	}
-	if reason := cmp.Or(m.View().Closed(c.Target, pod.UID, pod.Needs), m.View().checkAntiAffinity(pod, c.Target)); reason != "" {
+	v := m.View()
+	group, _ := v.Group(c.Group)
+	if reason := cmp.Or(v.Closed(c.Target, pod.UID, pod.Needs), v.checkAntiAffinity(pod, c.Target), v.checkCompany(pod, c.Target, group)); reason != "" {
 		return m.refuse(pod.Name, "", "%s", reason)
 	}
 	if reason := m.joinGroup(c); reason != "" {

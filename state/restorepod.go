@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/drover-mesh/drover/state/internal/table"
@@ -58,6 +59,9 @@ func (c RestorePod) apply(m *Machine) Result {
 	if reason := checkName("name of the checkpoint", c.Checkpoint); reason != "" {
 		return m.refuse(pod.Name, "", "%s", reason)
 	}
+	if reason := cmp.Or(m.View().checkSoleUser(pod), m.View().checkSpareCopies(c.To, "", pod.Borrowed)); reason != "" {
+		return m.refuse(pod.Name, "", "%s", reason)
+	}
 	if c.To != c.From {
 		if reason := m.checkNewOwner(pod, c.From, c.To); reason != "" {
 			return m.refuse(pod.Name, "", "%s", reason)
@@ -67,7 +71,7 @@ func (c RestorePod) apply(m *Machine) Result {
 		return c.replace(m, pod)
 	}
 	m.usePermit(PermitRestore, pod.Name)
-	pod.Stopped, pod.StopReason = false, ""
+	pod.Stopped, pod.StopReason, pod.Borrowed = false, "", nil
 	m.restart(pod, c.To, c.Epoch+1, Origin{
 		From: c.From, Kind: OriginCheckpoint, Checkpoint: c.Checkpoint, Taken: canonicalTime(c.Taken), At: c.At, Reason: "somebody has asked for it",
 	})

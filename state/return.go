@@ -12,6 +12,8 @@ import (
 //
 // A target that has lost its data can't tell whether it resumed the pod, and sets Ran. The pod then resumes from the frozen copy,
 // and its [Origin] records the possible loss.
+//
+// Pods that share volumes go back together or not at all. Until then the command succeeds, but the migration stays Activated.
 type Return struct {
 	Migration string `json:"migration"`
 	// Node is the proposer. It must be the migration's target.
@@ -39,22 +41,27 @@ func (c Return) apply(m *Machine) Result {
 		if reason := m.copyLost(g); reason != "" {
 			return m.refuse(g.Pod, g.ID, "%s", reason)
 		}
-		pod := table.At(m.t.pods, g.Pod)
-		if c.Ran {
-			m.finish(g, Returned, c.Reason)
-			m.restart(pod, g.Source, g.Epoch+1, Origin{From: g.Target, Kind: OriginFrozen, Move: g.ID, At: c.At, Reason: c.Reason})
-			return m.succeed(g.Pod, g.ID)
+		if g.NoReturn {
+			return m.refuse(g.Pod, g.ID, "pod %s can't go back: a pod that shares its volumes has run on %s", g.Pod, g.Target)
 		}
-		pod.Node, pod.Epoch, pod.Migration = g.Source, g.Epoch+1, ""
-		m.putPod(pod)
-		m.placeVolumes(pod)
-		m.finish(g, Returned, c.Reason)
+		m.returnTogether(g, c)
 		return m.succeed(g.Pod, g.ID)
 	case Returned:
 		return m.succeed(g.Pod, g.ID)
 	default:
 		return m.refuse(g.Pod, g.ID, "%s can't be returned: it is %s", g, g.Phase)
 	}
+}
+
+func (m *Machine) giveBack(g Migration, c Return) {
+	pod := table.At(m.t.pods, g.Pod)
+	if c.Ran {
+		pod = m.reincarnate(pod, g.Source, g.Epoch+1, Origin{From: g.Target, Kind: OriginFrozen, Move: g.ID, At: c.At, Reason: c.Reason})
+	}
+	pod.Node, pod.Epoch, pod.Migration = g.Source, g.Epoch+1, ""
+	m.putPod(pod)
+	m.placeVolumes(pod)
+	m.finish(g, Returned, c.Reason)
 }
 
 // copyLost returns why the source's frozen copy is no longer available, or "".

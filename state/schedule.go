@@ -127,10 +127,7 @@ func newScheduler(v View, r Request) scheduler {
 		return s
 	}
 	s.Needs, s.from = r.Pod.Needs, table.At(v.t.nodes, r.Pod.Node)
-	var indexed bool
-	if s.meta, indexed = table.Get(v.t.podMeta, r.Pod.Name); !indexed {
-		s.meta = r.Pod.meta()
-	}
+	s.meta = v.metaFor(*r.Pod)
 	return s
 }
 

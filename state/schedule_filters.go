@@ -92,11 +92,16 @@ func besideVolumes(s scheduler, n Node, _ Allocation) (reasons []string) {
 	for _, name := range s.Needs.Volumes {
 		volume, ok := s.view.Volume(name)
 		switch {
-		case !ok || volume.Pod == s.uid() && s.Pod != nil:
-		case volume.Pod != "":
+		case !ok || s.Pod != nil && (volume.Pod == s.uid() || s.view.t.level >= LevelWorkloads):
+		case volume.Pod != "" && s.view.t.level < LevelWorkloads:
 			reasons = append(reasons, fmt.Sprintf("volume %s is used by another pod", name))
 		case volume.Node != n.Name:
 			reasons = append(reasons, fmt.Sprintf("volume %s is at %s", name, volume.Node))
+		}
+	}
+	if s.Pod == nil && len(reasons) == 0 {
+		if why := s.view.checkSharing(Pod{Manifest: s.Manifest, Needs: s.Needs, Node: n.Name}); why != "" {
+			return []string{why}
 		}
 	}
 	return reasons

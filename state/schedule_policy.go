@@ -12,8 +12,10 @@ import (
 // unmeasuredPenalty outweighs a pod's preferences.
 const unmeasuredPenalty = 1000 * penalty
 
-// Tied reports whether one of two pods must be near the other, by a latency bound or by required affinity.
-func (v View) Tied(a, b Pod) bool { return v.follows(a, b) || v.follows(b, a) }
+// Tied reports whether one of two pods must be near the other, by a latency bound, by required affinity or by a shared volume.
+func (v View) Tied(a, b Pod) bool {
+	return v.follows(a, b) || v.follows(b, a) || a.Node == b.Node && slices.ContainsFunc(a.Needs.Volumes, b.uses) && !v.Idle(a) && !v.Idle(b)
+}
 
 func (v View) follows(a, b Pod) bool {
 	from, to := table.At(v.t.podMeta, a.Name), table.At(v.t.podMeta, b.Name)

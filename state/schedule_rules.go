@@ -68,7 +68,7 @@ type rule func(n Node, v *verdict)
 
 // placementRules returns all rules that concern the pod.
 func (s scheduler) placementRules() []rule {
-	rules := slices.Concat(s.policyRules(), s.antiAffinityRules(), []rule{s.nodePreferences})
+	rules := slices.Concat(s.policyRules(), s.antiAffinityRules(), s.sharingRules(), []rule{s.nodePreferences})
 	for _, t := range s.Needs.placement().Pods {
 		if !t.forbids() {
 			rules = append(rules, s.affinityRule(t))

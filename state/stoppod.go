@@ -35,6 +35,14 @@ func (c StopPod) apply(m *Machine) Result {
 	case c.Reason != "" && c.Epoch != pod.Epoch:
 		return m.refuse(pod.Name, "", "pod %s is in epoch %d, not %d", pod.Name, pod.Epoch, c.Epoch)
 	}
+	if !c.Stopped && pod.Stopped && m.t.level >= LevelWorkloads {
+		pod.Stopped = false
+		if reason := m.View().checkRestart(pod); reason != "" {
+			return m.refuse(pod.Name, "", "%s", reason)
+		}
+		m.abortColdMoves("", pod.Borrowed...)
+		m.outdateStandbyCopies(pod, false)
+	}
 	if c.Stopped && !pod.Stopped && pod.CommitsOutput() { // its final output is released, and no standby has it
 		pod.Standby = pod.Standby.settings()
 		pod.Standby.Run++
@@ -42,5 +50,6 @@ func (c StopPod) apply(m *Machine) Result {
 	m.abortColdMoves(pod.UID)
 	pod.Stopped, pod.StopReason = c.Stopped, clip(c.Reason, maxReason)
 	m.putPod(pod)
+	m.settleVolumes(pod.Needs.Volumes...)
 	return m.succeed(pod.Name, "")
 }

@@ -1,13 +1,17 @@
 package state
 
-import "github.com/drover-mesh/drover/state/internal/table"
+import (
+	"cmp"
+
+	"github.com/drover-mesh/drover/state/internal/table"
+)
 
 // A Volume is a named directory that outlives its pods. It is stored on one node, and moves with its pod.
 type Volume struct {
 	Name string `json:"name"`
 	// Node stores the files.
 	Node string `json:"node"`
-	// Pod is the UID of the one pod that uses it, "" if none does.
+	// Pod is the UID of the pod that holds it, or "" if no pod of its node uses it. See [Pod.Borrowed].
 	Pod string `json:"pod,omitempty"`
 }
 
@@ -24,12 +28,11 @@ func (DeleteVolume) Kind() Kind { return KindDeleteVolume }
 
 func (c DeleteVolume) apply(m *Machine) Result {
 	v, ok := table.Get(m.t.volumes, c.Name)
-	switch {
+	switch users := m.View().VolumeUsers(c.Name); {
 	case !ok:
 		return Result{OK: true}
-	case v.Pod != "":
-		pod, _ := m.View().PodByUID(v.Pod)
-		return refused("volume %s is used by pod %s: remove that first", v.Name, pod.Name)
+	case len(users) > 0:
+		return refused("volume %s is used by pod %s: remove that first", v.Name, users[0].Name)
 	case v.Node != c.Node:
 		return refused("volume %s is at %s, not at %s", v.Name, v.Node, c.Node)
 	}
@@ -49,7 +52,7 @@ func (m *Machine) checkVolumes(pod string, needs Needs, node string) (reason str
 		if !ok {
 			continue
 		}
-		if user, used := m.View().PodByUID(v.Pod); used {
+		if user, used := m.View().PodByUID(v.Pod); used && m.t.level < LevelWorkloads {
 			return "volume " + name + " is used by pod " + user.Name + ": one pod at a time can"
 		}
 		if v.Node != node {
@@ -59,12 +62,21 @@ func (m *Machine) checkVolumes(pod string, needs Needs, node string) (reason str
 	return ""
 }
 
-// placeVolumes records that a pod's volumes are on the pod's node.
+// placeVolumes records that the volumes which a pod holds are on the pod's node.
 func (m *Machine) placeVolumes(pod Pod) {
-	m.abortColdMoves(pod.UID, pod.Needs.Volumes...)
-	for _, name := range pod.Needs.Volumes {
+	m.abortColdMoves(pod.UID, pod.HeldVolumes()...)
+	for _, name := range pod.HeldVolumes() {
 		m.putVolume(Volume{Name: name, Node: pod.Node, Pod: pod.UID})
 	}
+}
+
+// claimVolumes gives a new pod its volumes. It takes one from another pod only if it is the better holder.
+func (m *Machine) claimVolumes(pod Pod) {
+	m.abortColdMoves(pod.UID, pod.Needs.Volumes...)
+	for _, name := range pod.Needs.Volumes {
+		m.putVolume(Volume{Name: name, Node: pod.Node, Pod: cmp.Or(table.At(m.t.volumes, name).Pod, pod.UID)})
+	}
+	m.settleVolumes(pod.Needs.Volumes...)
 }
 
 // freeVolumes marks a pod's volumes as unused. They stay on their node.

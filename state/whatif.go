@@ -14,7 +14,7 @@ func (v View) Try(c Command) (View, Result) {
 func (v View) WithPod(pod Pod) View {
 	m := v.WithoutPod(pod.Name).draft()
 	m.putPod(pod)
-	m.placeVolumes(pod)
+	m.claimVolumes(pod)
 	return m.View()
 }
 

@@ -49,7 +49,9 @@ type Path struct{ Pod, Container, Path string }
 type Volume struct {
 	Name string `json:"name"`
 	Node string `json:"node"` // has its files
-	Pod  string `json:"pod"`  // that uses it; "" if none does
+	Pod  string `json:"pod"`  // that holds it; "" if none does
+	// SharedWith has the other pods that use it, separated by commas.
+	SharedWith string `json:"shared_with,omitempty"`
 }
 
 // VolumeDetails is a volume and where its files are.

@@ -22,7 +22,8 @@ func (h migrationsHandler) Migrate(ctx context.Context, req *droverv1.MigrateReq
 	if req.GetTo() == "" {
 		return &Error{Code: InvalidArgument, What: "moving " + req.GetPod(), Violations: []Violation{{"to", "is missing: a node or a site"}}}
 	}
-	if req.GetMode() == ModeRestart { // the pod's own node may lack the right to move it
+	sharing, ok := h.backend.(interface{ SharesVolumes(pod string) bool })
+	if req.GetMode() == ModeRestart || ok && req.GetGroup() == "" && sharing.SharesVolumes(req.GetPod()) { // the pod's own node may lack the right to move it
 		return ServeMove(ctx, h.backend, req, stream)
 	}
 	at, err := h.atOwner(ctx, req.GetPod())

@@ -61,11 +61,11 @@ func (h volumesHandler) find(ctx context.Context, what, name string) (Volume, er
 }
 
 func volumeToProto(v Volume) *droverv1.Volume {
-	return &droverv1.Volume{Name: v.Name, Node: v.Node, Pod: v.Pod}
+	return &droverv1.Volume{Name: v.Name, Node: v.Node, Pod: v.Pod, SharedWith: v.SharedWith}
 }
 
 func volumeFromProto(v *droverv1.Volume) Volume {
-	return Volume{Name: v.GetName(), Node: v.GetNode(), Pod: v.GetPod()}
+	return Volume{Name: v.GetName(), Node: v.GetNode(), Pod: v.GetPod(), SharedWith: v.GetSharedWith()}
 }
 
 func (h volumesHandler) Remove(ctx context.Context, req *droverv1.RemoveVolumeRequest) (*droverv1.RemoveVolumeResponse, error) {

@@ -166,7 +166,7 @@ func (a *Arrivals) awaitEarlier(ctx context.Context, p Plan) error {
 		if earlier == nil {
 			return nil
 		}
-		err := fmt.Errorf("the earlier move %s of pod %s is still being cleaned up", earlier.plan.ID, p.Pod.Name)
+		err := fmt.Errorf("the earlier move %s of pod %s is still being cleaned up", earlier.plan.ID, earlier.plan.Pod.Name)
 		select {
 		case <-earlier.ended:
 		case <-timeout.C:
@@ -177,10 +177,10 @@ func (a *Arrivals) awaitEarlier(ctx context.Context, p Plan) error {
 	}
 }
 
-// earlier returns an open arrival of the same pod from another move, or nil. The caller holds a.mu.
+// earlier returns an open arrival of the same pod or volume from another move, or nil. The caller holds a.mu.
 func (a *Arrivals) earlier(p Plan) *arrival {
 	for _, x := range a.open {
-		if x.plan.Pod.UID == p.Pod.UID && x.plan.ID != p.ID {
+		if x.plan.Pod.Overlaps(p.Pod) && x.plan.ID != p.ID {
 			return x
 		}
 	}
@@ -218,6 +218,9 @@ func (a *Arrivals) authorise(ctx context.Context, peer string, p Plan) (Plan, er
 		case m.Source != peer || m.Source != p.Source || m.Target != a.Node || m.Target != p.Target ||
 			m.Epoch != p.Epoch() || m.UID != p.Pod.UID || !known || pod.UID != m.UID:
 			return p, false, fmt.Errorf("move %s does not match the mesh's record: pod %s from %s to %s", p.ID, m.Pod, m.Source, m.Target)
+		}
+		if !slices.Equal(pod.Borrowed, p.Pod.Borrowed) { // a volume would be sent twice, or not at all
+			return p, false, fmt.Errorf("a pod that shares a volume with %s has just started or stopped: try again", m.Pod)
 		}
 		if s := pod.Standby; p.Standby != "" && (s == nil || s.Checkpoint != p.Standby) {
 			return p, false, fmt.Errorf("the mesh has no standby %s of pod %s", p.Standby, m.Pod)

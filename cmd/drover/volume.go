@@ -92,7 +92,7 @@ has space. If the volume returns, only the differences are sent.`,
 func (c *cli) volumeTable(w io.Writer, volumes []api.Volume, kept []api.KeptPod) error {
 	var rows, left [][]string
 	for _, v := range volumes {
-		rows = append(rows, []string{v.Name, v.Node, v.Pod})
+		rows = append(rows, []string{v.Name, v.Node, podsOf(v)})
 	}
 	for _, k := range kept {
 		left = append(left, []string{k.Pod, k.Node, units.Size(k.Bytes), ui.Age(c.now(), k.Since)})
@@ -106,7 +106,7 @@ func (c *cli) volumeTable(w io.Writer, volumes []api.Volume, kept []api.KeptPod)
 }
 
 func (c *cli) describeVolume(w io.Writer, v api.VolumeDetails) error {
-	pairs := [][2]string{{"Name", v.Name}, {"Node", v.Node}, {"Pod", v.Pod}}
+	pairs := [][2]string{{"Name", v.Name}, {"Node", v.Node}, {"Pod", podsOf(v.Volume)}}
 	for _, has := range v.Copies {
 		text := fmt.Sprintf("%s in %s", units.Size(has.Bytes), ui.Count(int(has.Files), "file"))
 		if has.KeptSince.IsZero() {
@@ -117,3 +117,6 @@ func (c *cli) describeVolume(w io.Writer, v api.VolumeDetails) error {
 	}
 	return ui.Fields(w, append(pairs, [2]string{"Unreachable", strings.Join(v.Silent, ", ")})...)
 }
+
+// podsOf lists the pods of a volume, its holder first.
+func podsOf(v api.Volume) string { return strings.Trim(v.Pod+","+v.SharedWith, ",") }

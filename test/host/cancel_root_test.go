@@ -5,10 +5,13 @@ package host
 import (
 	"context"
 	"errors"
+	"os"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -79,4 +82,29 @@ func TestInterruptedMigrateCommand(t *testing.T) {
 	require.Contains(t, errs.String(), "the pod continues at ams, unchanged")
 	require.Equal(t, "ams", m.awaitSettled(t, "redis").Node)
 	m.requireMovesOn(t, counter, "nyc")
+}
+
+func TestASlowSourceGetsItsPacketsBack(t *testing.T) {
+	m := begin(t)
+	status, err := m.clients["nyc"].GetStatus(t.Context())
+	require.NoError(t, err)
+	source := "ams"
+	if status.Leader == source { // its absence would add an election
+		source = "fra"
+	}
+	_, counter := m.redis(t, source, 0)
+	var move string
+	await := m.expect(t, "nyc", "target.restore", func() { move = m.breakRestore(t, "nyc", "redis"); m.signal(t, unix.SIGSTOP, source) })
+	cmd := m.Exec(t.Context(), m.adminSite("nyc"), "drover", "migrate", "redis", "--to", "nyc")
+	require.NoError(t, cmd.Start())
+	await()
+	m.awaitNoMove(t)
+	const stall = time.Second // what a busy host can take to thaw a pod
+	defer time.AfterFunc(stall, func() { assert.NoError(t, m.SignalAgent(t.Context(), source, unix.SIGCONT)) }).Stop()
+
+	require.Error(t, cmd.Wait())
+	log, err := os.ReadFile(m.AgentLog(source))
+	require.NoError(t, err)
+	require.True(t, regexp.MustCompile("recalled a pod's buffered packets.*"+move+".* packets=[1-9]").Match(log))
+	m.requireUnharmed(t, counter)
 }

@@ -58,7 +58,7 @@ func runAll(m *testing.M) (code int, err error) {
 	labs := append([]string{
 		demoName, tourName, joinName, backupName, rotateName, tunnelName, egressName, strictName, rolesName, routedName, bgpName, tracedName, faultsName,
 		benchName, alarmName, lossyName, followName, shotName, shortName, longName, initName, rebootName, emptyName, powerName, absentName, localName,
-		leftName, updateName, offlineName, aloneName, quotaName, standbyName, sqliteName, exampleName,
+		leftName, readerName, updateName, offlineName, aloneName, quotaName, standbyName, sqliteName, exampleName,
 	}, meshNames...)
 	before, err := lab.Snapshot(labs...)
 	if err != nil {
@@ -131,6 +131,7 @@ var (
 	powerName   = testlab.Name("power")
 	absentName  = testlab.Name("absent")
 	leftName    = testlab.Name("left")
+	readerName  = testlab.Name("reader")
 	updateName  = testlab.Name("update")
 	offlineName = testlab.Name("offline")
 	aloneName   = testlab.Name("alone")

@@ -76,3 +76,29 @@ func (m *mesh) unwrapCRIU(t *testing.T, site string) {
 for _ in $(seq 1000); do [ "$(head -c 2 "$criu")" = '#!' ] || break; umount --lazy "$criu" 2>/dev/null; done
 rm -f /run/criu-real /run/criu-wrapper`)
 }
+
+// breakRestore removes an image of a pod that is moving to a site. It returns the ID of the move.
+func (m *mesh) breakRestore(t *testing.T, site, pod string) (id string) {
+	moves, err := m.clients[site].ListMigrations(t.Context())
+	require.NoError(t, err)
+	for _, move := range moves {
+		if move.Pod == pod && move.Phase.Open() {
+			id = move.ID
+		}
+	}
+	image := "/run/drover/moves/" + id + "/images/*/files.img"
+	require.True(t, waitFor(func() bool { return m.inSite(t, site, "test ! -s "+image+" || rm -v "+image) != "" }))
+	return id
+}
+
+// expect is meet for a caller that waits until do has returned.
+func (m *mesh) expect(t *testing.T, site, point string, do func()) (await func()) {
+	t.Helper()
+	ctx, came := context.WithTimeout(t.Context(), patience)
+	met := m.meet(t, site, point, func() { came(); do() })
+	return func() {
+		t.Helper()
+		<-ctx.Done()
+		require.True(t, met(), "%s has not reached %s", site, point)
+	}
+}

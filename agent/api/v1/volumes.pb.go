@@ -27,8 +27,10 @@ type Volume struct {
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Has its files.
 	Node string `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
-	// The pod that uses it; empty if none does.
-	Pod           string `protobuf:"bytes,3,opt,name=pod,proto3" json:"pod,omitempty"`
+	// The pod that holds it; empty if none does.
+	Pod string `protobuf:"bytes,3,opt,name=pod,proto3" json:"pod,omitempty"`
+	// The other pods that use it, separated by commas.
+	SharedWith    string `protobuf:"bytes,4,opt,name=shared_with,json=sharedWith,proto3" json:"shared_with,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -80,6 +82,13 @@ func (x *Volume) GetNode() string {
 func (x *Volume) GetPod() string {
 	if x != nil {
 		return x.Pod
+	}
+	return ""
+}
+
+func (x *Volume) GetSharedWith() string {
+	if x != nil {
+		return x.SharedWith
 	}
 	return ""
 }
@@ -1128,11 +1137,13 @@ var File_volumes_proto protoreflect.FileDescriptor
 
 const file_volumes_proto_rawDesc = "" +
 	"\n" +
-	"\rvolumes.proto\x12\tdrover.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"B\n" +
+	"\rvolumes.proto\x12\tdrover.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"c\n" +
 	"\x06Volume\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x10\n" +
-	"\x03pod\x18\x03 \x01(\tR\x03pod\"\x14\n" +
+	"\x03pod\x18\x03 \x01(\tR\x03pod\x12\x1f\n" +
+	"\vshared_with\x18\x04 \x01(\tR\n" +
+	"sharedWith\"\x14\n" +
 	"\x12ListVolumesRequest\"B\n" +
 	"\x13ListVolumesResponse\x12+\n" +
 	"\avolumes\x18\x01 \x03(\v2\x11.drover.v1.VolumeR\avolumes\"&\n" +

@@ -66,16 +66,19 @@ func New(
 		Node: n, Tasks: env.Tasks, Host: restart.Hosts(n.Name, applied.Pods, m.Peers), Cold: f.Cold, View: m.Quorum.View, Events: env.Events,
 		Commit: m.Proposer.Commit, Readiness: m.Readiness,
 	}
-	f.Migrations = &Migrations{
-		Node: n, Events: env.Events, Moves: f.Live, Quorum: m.Quorum, Reader: m.Reader, Readiness: m.Readiness, Measurer: measured.Measurer,
-		Kubernetes: kubelet.Drills, Restarts: restarts,
+	migrations := func(groups *group.Service) *Migrations {
+		return &Migrations{
+			Node: n, Events: env.Events, Moves: f.Live, Quorum: m.Quorum, Reader: m.Reader, Readiness: m.Readiness, Measurer: measured.Measurer,
+			Kubernetes: kubelet.Drills, Restarts: restarts, Groups: groups,
+		}
 	}
 	f.Dispatch = &dispatch.Dispatcher{
-		Node: n.Name, Local: f.Migrations, Peers: m.Peers, Proposer: m.Proposer, Reader: m.Reader, Readiness: m.Readiness, Kubelet: kubelet.Pods,
+		Node: n.Name, Local: migrations(nil), Peers: m.Peers, Proposer: m.Proposer, Reader: m.Reader, Readiness: m.Readiness, Kubelet: kubelet.Pods,
 	}
 	f.Groups = &group.Coordinator{Dispatch: f.Dispatch, Proposer: m.Proposer}
 
 	groups := group.Service{Coordinator: f.Groups, Readiness: m.Readiness, Measurer: measured.Measurer}
+	f.Migrations = migrations(&groups)
 	f.API = []feature.Route{feature.Service(droverv1connect.NewGroupsHandler)(groups)}
 	f.PeerAPI = []feature.Route{feature.Service(droverv1connect.NewColdMovesHandler)(f.Cold)}
 	if kubelet.Pods != nil {
@@ -89,6 +92,8 @@ func New(
 		}
 	})
 	f.CaughtUp.First(func(context.Context) { finish() }) // in the background: a move whose target is lost must not hold up other pods
-	f.CaughtUp.Run(f.Cold.Run)
+	f.CaughtUp.Run(f.Cold.Run, func(ctx context.Context) {
+		f.Cold.RunGather(ctx, func() bool { return m.Quorum.Leader() == n.Name }, m.Readiness)
+	})
 	return f
 }

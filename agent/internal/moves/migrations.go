@@ -7,6 +7,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
+	"github.com/drover-mesh/drover/agent/internal/moves/group"
 	"github.com/drover-mesh/drover/agent/internal/moves/migration"
 	"github.com/drover-mesh/drover/agent/internal/moves/restart"
 	"github.com/drover-mesh/drover/agent/internal/node"
@@ -31,6 +32,7 @@ type Migrations struct {
 	Readiness func() cluster.Readiness
 	Measurer  *cluster.Measurer
 	Restarts  *restart.Mover
+	Groups    *group.Service // nil for callers that form their own groups
 	// Kubernetes is set on a Kubernetes node that allows drills.
 	Kubernetes drillMover
 }
@@ -45,6 +47,9 @@ func (h *Migrations) Migrate(ctx context.Context, name, to string, o api.MoveOpt
 		return api.Report{}, err
 	}
 	v := cluster.AwaitSetAside(ctx, h.Quorum, p, to, h.Readiness())
+	if o.Mode != api.ModeRestart && h.coordinates(p, o) {
+		return h.Groups.MigrateShared(ctx, p.Name, to, o, progress)
+	}
 	target, err := h.Measurer.MoveTarget(ctx, v, p, to, o, h.Readiness())
 	if err != nil {
 		if e := api.AsError(err); e.Code != api.NotFound {
@@ -63,6 +68,18 @@ func (h *Migrations) Migrate(ctx context.Context, name, to string, o api.MoveOpt
 		ctx = context.WithoutCancel(ctx)
 	}
 	return h.Moves.Follow(ctx, x, progress)
+}
+
+// SharesVolumes reports whether a pod can only move in a group, which the node that takes the request coordinates.
+func (h *Migrations) SharesVolumes(name string) bool {
+	v := h.Quorum.View()
+	p, _ := v.Pod(name)
+	return len(v.Sharers(p)) > 0
+}
+
+// coordinates also covers a pod of another node whose last sharer has ended since the request was kept here.
+func (h *Migrations) coordinates(p state.Pod, o api.MoveOptions) bool {
+	return h.Groups != nil && o.Group == "" && (h.SharesVolumes(p.Name) || p.Node != h.Node.Name && len(p.Needs.Volumes) > 0)
 }
 
 // whyUnfit says in one line why the scheduler found no target.
@@ -93,6 +110,9 @@ func (h *Migrations) Preflight(ctx context.Context, name, to string, o api.MoveO
 		return api.Preflight{}, err
 	}
 	v := cluster.AwaitSetAside(ctx, h.Quorum, p, to, h.Readiness())
+	if h.coordinates(p, o) {
+		return h.Groups.PreflightShared(ctx, p.Name, to, o)
+	}
 	chosen, err := h.Measurer.MoveTarget(ctx, v, p, to, o, h.Readiness())
 	if err == nil {
 		return h.Moves.DryRun(ctx, p, chosen, o)

@@ -63,11 +63,13 @@ func New(
 	}
 	f.Restorer = &restore.Restorer{
 		Node: n, Driver: env.Driver, Backlog: host.Backlog, Fence: keep.Fence, PageReceiver: carry.PageReceiver, Pagers: carry.Pagers, Router: net.Router, Log: env.Log,
+		Sharing: carry.Sharing,
 	}
 	f.Target = &target.Target{
 		Node: n, Driver: env.Driver, Admission: checker, Cache: stores.Cache, Departed: host.AwaitDeparture, Fence: keep.Fence, FileSync: carry.Files,
 		Freezer: carry.Freezer, Layers: stores.Layers, Packets: net.Packets, PageReceiver: carry.PageReceiver, Pagers: carry.Pagers,
 		Replicas: keep.Replicas, Restorer: f.Restorer, Flows: net.Flows, Router: net.Router, Tasks: env.Tasks, Teardown: keep.Teardown, Log: env.Log,
+		Sharing: carry.Sharing, View: m.Quorum.View,
 	}
 	attach, destination := net.Flows.Save, migrate.Destination(f.Target)
 	if k := host.Kubelet; k != nil {
@@ -76,7 +78,7 @@ func New(
 	f.Source = &source.Source{
 		Node: n, Driver: env.Driver, Backlog: host.Backlog, Flags: host.Kernel.Flags, Kernel: host.Kernel.State, Landlocked: host.Kernel.Landlocked,
 		FileSync: carry.Files, Finder: carry.Finder, Freezer: carry.Freezer, FrozenCopies: carry.FrozenCopies, MemSync: carry.Memory, Layers: stores.Layers,
-		Attach: attach, Flows: net.Flows, Packets: net.Packets, Router: net.Router, Teardown: keep.Teardown, Log: env.Log,
+		Attach: attach, Flows: net.Flows, Packets: net.Packets, Router: net.Router, Sharing: carry.Sharing, Teardown: keep.Teardown, Log: env.Log,
 	}
 	f.Arrivals = migrate.NewArrivals(env.Tasks.Context(), f.Config, destination)
 

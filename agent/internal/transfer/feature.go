@@ -14,6 +14,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/transfer/images"
 	"github.com/drover-mesh/drover/agent/internal/transfer/memsync"
 	"github.com/drover-mesh/drover/agent/internal/transfer/paging"
+	"github.com/drover-mesh/drover/agent/internal/transfer/sharing"
 	"github.com/drover-mesh/drover/agent/internal/trust"
 )
 
@@ -24,6 +25,7 @@ type Feature struct {
 	ImagePeers   images.Peers
 	Freezer      *freeze.Freezer
 	Finder       *fileid.Finder
+	Sharing      *sharing.Volumes
 	Files        *filesync.Syncer
 	Memory       *memsync.Syncer
 	FrozenCopies *memsync.FrozenCopies
@@ -43,7 +45,8 @@ func New(env feature.Env, stores storage.Stores, m mesh.Feature, keys trust.Feat
 	f.Freezer = &freeze.Freezer{Driver: env.Driver, Log: env.Log}
 	f.Memory = &memsync.Syncer{Node: env.Node, Driver: env.Driver, Freezer: f.Freezer, Pagers: f.Pagers, Log: env.Log}
 	f.FrozenCopies, f.Finder = new(memsync.FrozenCopies), new(fileid.Finder)
-	f.Files = &filesync.Syncer{Driver: env.Driver, Finder: f.Finder, Freezer: f.Freezer, Quota: stores.Quota, Log: env.Log}
+	f.Sharing = &sharing.Volumes{State: m.Quorum, Cgroups: env.Driver}
+	f.Files = &filesync.Syncer{Driver: env.Driver, Finder: f.Finder, Freezer: f.Freezer, Quota: stores.Quota, Sharing: f.Sharing, Log: env.Log}
 	f.ImagePeers = images.MeshPeers{Members: m.Members, Transport: m.Transport, Client: m.Peers}
 	names := &cluster.Proposer{State: m.LastKnown, Log: env.Log} // an offline node knows its feature level only from the saved state
 	f.Images = images.NewFetcher(env.Node.Name, stores.Layers, f.ImagePeers, names, m.Trust.Trusts, keys.Secrets.PullSecrets, env.Config.Registries, env.LogFor("images"))

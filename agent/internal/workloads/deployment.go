@@ -40,9 +40,10 @@ func (w *workload) deployment(spec *appsv1.DeploymentSpec) {
 		d.surge, d.unavailable = 0, 1
 	}
 	recreate := spec.Strategy.Type == appsv1.RecreateDeploymentStrategyType
-	// A pod with a failover policy needs no substitute, and one with volumes can have none.
+	// A pod with a failover policy needs no substitute, and one with volumes can have none until those have failed over.
 	d.lost, d.live = split(w.pods, func(r replica) bool {
-		return d.desired > 0 && !recreate && w.seen.lost(r.pod.Node) && !r.pod.Stopped && r.pod.Failover == state.FailoverNone && len(r.pod.Needs.Volumes) == 0
+		stateless := r.pod.Failover == state.FailoverNone && len(r.pod.Needs.Volumes) == 0
+		return d.desired > 0 && !recreate && !r.pod.Stopped && (stateless && w.seen.lost(r.pod.Node) || w.leftBehind(r.pod))
 	})
 	switch {
 	case spec.Paused && slices.ContainsFunc(w.pods, replica.isOutdated):
@@ -63,6 +64,14 @@ func (w *workload) deployment(spec *appsv1.DeploymentSpec) {
 		slices.ContainsFunc(w.view.Pods(), func(p state.Pod) bool { return !w.seen.down(p.Node) && d.inTheWay(p) }) {
 		w.status.Phase, w.status.Reason = Progressing, "its old pods are being removed" // after apply --wait, only the new version runs
 	}
+}
+
+// leftBehind reports whether another pod's failover has taken a volume from a pod whose node is still down.
+func (w *workload) leftBehind(p state.Pod) bool {
+	return p.Deleting && w.seen.down(p.Node) && slices.ContainsFunc(p.Borrowed, func(name string) bool {
+		volume, _ := w.view.Volume(name)
+		return volume.Node != p.Node
+	})
 }
 
 // versioned marks the outdated pods, and returns the template for new ones. They get the label of the pods that are up to date.

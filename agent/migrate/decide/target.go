@@ -254,6 +254,7 @@ func (t *Target) run() {
 
 // answered handles the committed result of a proposal.
 func (t *Target) answered(in Answered) {
+	repeats := t.unknowns
 	command := t.answer(in.Ask)
 	if command == nil {
 		return
@@ -272,7 +273,10 @@ func (t *Target) answered(in Answered) {
 		t.verifiedAnswer(r)
 	case complete && r.OK:
 		t.leave(Forget, Moved)
-	case giveBack && !r.OK && phase(r) == state.Activated: // the source has since been removed from the mesh
+	case giveBack && r.OK && phase(r) == state.Activated: // it waits for the pods that share its volumes
+		t.asked, t.unknowns = command, repeats
+		t.unknown(in.Ask)
+	case giveBack && !r.OK && phase(r) == state.Activated: // the source has left the mesh, or one of those pods has run
 		t.fail(t.why + "; " + r.Reason)
 	default:
 		t.resolve(r)

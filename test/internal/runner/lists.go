@@ -53,6 +53,7 @@ var slowKubernetesTests = []string{
 
 // inStrictMeshes run a second time where plain nodes own the pods.
 var inStrictMeshes = []string{
+	"TestPodsThatShareAClaimMoveTogether",
 	"TestCancelledMoveIsUndone",
 	"TestDrainTakesStoppedPodsAndVolumes",
 	"TestFrozenCopyIsRevivedWhenTheTargetIsLost",

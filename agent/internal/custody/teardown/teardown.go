@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/drover-mesh/drover/agent/internal/custody/copies"
 	"github.com/drover-mesh/drover/agent/internal/custody/fencing"
@@ -62,7 +63,7 @@ func (t *Teardown) Delete(ctx context.Context, s state.Pod) error {
 }
 
 // RemovePod removes a pod and its data without sending a packet on its connections. If the pod has left for another node, its
-// files are cached for a move back and its named volumes are removed. What a failover has left is kept. RemovePod is idempotent.
+// files are cached for a move back and the volumes that it holds are removed. What a failover has left is kept. RemovePod is idempotent.
 func (t *Teardown) RemovePod(ctx context.Context, p state.Pod, left bool) error {
 	return t.Fence.Without(ctx, p.UID, func() error { return t.removeAll(ctx, p, left) })
 }
@@ -95,6 +96,7 @@ func (t *Teardown) removeAll(ctx context.Context, p state.Pod, left bool) error 
 	if err := t.Copies.SetAside(ctx, t.State.View(), p.UID); err != nil {
 		return err
 	}
+	p.Borrowed = slices.Concat(p.Borrowed, t.returned(p))
 	if left && p.Kubernetes == nil { // the files of a kubelet's pod are not ours to keep
 		if err := t.Replicas.Demote(p); err != nil {
 			return err
@@ -109,13 +111,23 @@ func (t *Teardown) removeAll(ctx context.Context, p state.Pod, left bool) error 
 		return err
 	}
 	if left {
-		for _, name := range p.Needs.Volumes {
+		for _, name := range p.HeldVolumes() {
 			if err := disk.RemoveVolume(t.Node.VolumeDir(name)); err != nil {
 				return err
 			}
 		}
 	}
 	return errors.Join(t.Flows.Forget(ctx, p), os.RemoveAll(t.restartFile(p.UID)), t.ClearFailure(p.UID), t.removeCheckpointWork(p.UID))
+}
+
+// returned lists the volumes of an old record of a pod that have come back to this node without it, or are on their way.
+func (t *Teardown) returned(p state.Pod) []string {
+	v := t.State.View()
+	return slices.DeleteFunc(slices.Clone(p.HeldVolumes()), func(name string) bool {
+		volume, _ := v.Volume(name)
+		arrives := slices.ContainsFunc(v.ColdMoves(), func(g state.ColdMove) bool { return g.Spare() == t.Node.Name && slices.Contains(g.Volumes, name) })
+		return volume.Pod == p.UID || volume.Node != t.Node.Name && !arrives
+	})
 }
 
 // removeCheckpointWork removes the work directories that checkpoints and restores of a removed pod have left.

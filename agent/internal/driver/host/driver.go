@@ -48,11 +48,12 @@ func ignoreNotFound(err error) error {
 	return err
 }
 
-// Create mounts a pod's root file systems and writes its bundles. Nothing runs yet.
+// Create mounts a pod's root file systems and writes its bundles. Nothing runs yet. It puts no borrowed volume on an image.
 func (d *Driver) Create(ctx context.Context, p state.Pod, netns string) error {
 	if err := d.makeImages(ctx, p); err != nil {
 		return err
 	}
+	p.Borrowed = nil // after a reboot, this pod may be the first to mount them
 	spec, err := d.spec(ctx, p, netns, d.layers.Mount)
 	if err != nil {
 		return err

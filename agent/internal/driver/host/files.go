@@ -36,7 +36,7 @@ func (d *Driver) Dirs(p state.Pod) ([]driver.Dir, error) {
 	if err != nil {
 		return nil, err
 	}
-	return append(all, d.volumes(p.UID, m)...), nil
+	return append(all, d.volumes(p, m)...), nil
 }
 
 // OwnDirs returns a pod's writable layers and emptyDirs. It needs no manifest.
@@ -64,7 +64,7 @@ func (d *Driver) MakeDirs(p state.Pod) ([]driver.Dir, error) {
 	if err != nil {
 		return nil, err
 	}
-	all, err := d.makeVolumes(p.UID, m)
+	all, err := d.makeVolumes(p, m)
 	if err != nil {
 		return nil, err
 	}
@@ -132,14 +132,17 @@ func (d *Driver) RemoveDirs(p state.Pod) error {
 	return os.RemoveAll(emptyDirs)
 }
 
-// volumes returns the pod's volumes that drover keeps on disk: neither in-memory volumes nor host paths.
-func (d *Driver) volumes(uid string, m *pod.Manifest) (all []driver.Dir) {
+// volumes returns the pod's volumes that drover keeps on disk: neither in-memory volumes nor host paths. It leaves out
+// those that the pod borrows.
+func (d *Driver) volumes(p state.Pod, m *pod.Manifest) (all []driver.Dir) {
 	for _, v := range m.Volumes() {
 		switch name := driver.VolumePrefix + v.Name; v.Kind {
 		case pod.DiskVolume:
-			all = append(all, driver.Dir{Name: name, Path: d.node.StatePath(node.EmptyDirs, uid, v.Name, "data")})
+			all = append(all, driver.Dir{Name: name, Path: d.node.StatePath(node.EmptyDirs, p.UID, v.Name, "data")})
 		case pod.NamedVolume:
-			all = append(all, driver.Dir{Name: name, Path: d.node.VolumeDir(v.Claim), Claim: v.Claim})
+			if !p.Borrows(v.Claim) {
+				all = append(all, driver.Dir{Name: name, Path: d.node.VolumeDir(v.Claim), Claim: v.Claim})
+			}
 		case pod.MemoryVolume, pod.HostVolume:
 		}
 	}
@@ -147,8 +150,8 @@ func (d *Driver) volumes(uid string, m *pod.Manifest) (all []driver.Dir) {
 }
 
 // makeVolumes is volumes, but creates the missing directories.
-func (d *Driver) makeVolumes(uid string, m *pod.Manifest) ([]driver.Dir, error) {
-	all := d.volumes(uid, m)
+func (d *Driver) makeVolumes(p state.Pod, m *pod.Manifest) ([]driver.Dir, error) {
+	all := d.volumes(p, m)
 	for _, dir := range all {
 		mode := os.FileMode(0o777) // the mode that the kubelet gives an emptyDir
 		if dir.Claim != "" {
@@ -201,7 +204,7 @@ func (d *Driver) makeImages(ctx context.Context, p state.Pod) error {
 	if err != nil || fileid.Policy(m.FileIdentity()) != fileid.Keep {
 		return err
 	}
-	dirs, err := d.makeVolumes(p.UID, m)
+	dirs, err := d.makeVolumes(p, m)
 	if err != nil {
 		return err
 	}
@@ -230,11 +233,11 @@ func (d *Driver) spec(ctx context.Context, p state.Pod, netns string, rootOf roo
 	}
 	s := pod.Spec{UID: p.UID, Name: p.Name, Epoch: p.Epoch, Manifest: m, NetNS: netns, Address: p.Addr, Address6: p.Addr6, Volumes: map[string]string{}}
 	s.KubeletEnv = p.KubeletEnv
-	dirs, err := d.makeVolumes(p.UID, m)
-	if err != nil {
+	if _, err := d.makeVolumes(p, m); err != nil {
 		return s, err
 	}
-	for _, dir := range dirs {
+	p.Borrowed = nil
+	for _, dir := range d.volumes(p, m) {
 		s.Volumes[strings.TrimPrefix(dir.Name, driver.VolumePrefix)] = dir.Path
 	}
 	for _, c := range p.Containers {

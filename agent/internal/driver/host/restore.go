@@ -109,7 +109,7 @@ func (d *Driver) removeGhostFiles(ctx context.Context, p state.Pod) error {
 	if err != nil {
 		return err
 	}
-	dirs, err := d.makeVolumes(p.UID, m)
+	dirs, err := d.makeVolumes(p, m)
 	if err != nil {
 		return err
 	}

@@ -106,6 +106,9 @@ func (cp *Checkpointer) Take(ctx context.Context, pod state.Pod, c checkpoint.Ch
 		})
 	}
 	if err == nil {
+		err = cp.Source.Sharing.CheckSoleWriter(pod) // another may have started meanwhile
+	}
+	if err == nil {
 		facts.NotKept = append(facts.NotKept, harmWarnings(facts.Harms, settings.Accept)...)
 		c.Needs, err = json.Marshal(facts)
 	}

@@ -22,7 +22,7 @@ func (rs *Resumer) rollback(what string, now state.Pod, c checkpoint.Checkpoint,
 	o, applied := v.ObjectNamed(state.ObjectPod, now.Name)
 	switch sameSpec := pods.SameSpec(now.Manifest, c.Pod.Manifest); {
 	case sameSpec && reflect.DeepEqual(now.Containers, c.Pod.Containers) && now.Addr == c.Pod.Addr:
-		return command, nil
+		return command, tryRollback(what, v, now, command)
 	case !applied:
 		return command, api.Errorf(api.FailedPrecondition, what,
 			"pod %s has changed: its manifest, images or address differ from those in the checkpoint", now.Name).
@@ -34,11 +34,16 @@ func (rs *Resumer) rollback(what string, now state.Pod, c checkpoint.Checkpoint,
 			WithCure("restore it there: drover checkpoint restore " + c.Name + " --to " + now.Node)
 	}
 	command.Successor = &state.Successor{UID: node.NewID(), Containers: c.Pod.Containers, Addr: c.Pod.Addr}
-	stopped, _ := v.Try(state.StopPod{Name: now.Name, UID: now.UID, Stopped: true})
-	if _, r := stopped.Try(command); !r.OK { // while the pod still runs
-		return command, cluster.Unchanged(api.Errorf(api.FailedPrecondition, what, "%s", r.Reason).WithCure(r.Cure))
+	return command, tryRollback(what, v, now, command)
+}
+
+// tryRollback finds a refusal while the pod still runs.
+func tryRollback(what string, v state.View, now state.Pod, command state.RestorePod) error {
+	stopped, _ := v.Try(state.StopPod{Name: now.Name, UID: now.UID, Stopped: true}) // the second command reports why that fails
+	if _, r := stopped.Try(command); !r.OK {
+		return cluster.Unchanged(api.Errorf(api.FailedPrecondition, what, "%s", r.Reason).WithCure(r.Cure))
 	}
-	return command, nil
+	return nil
 }
 
 // updatedSince refuses a checkpoint whose pod a controller would replace at once.

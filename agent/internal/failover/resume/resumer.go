@@ -91,14 +91,14 @@ func (rs *Resumer) RestoreCheckpoint(ctx context.Context, name string, pods Pods
 	if !exists {
 		return rs.recreate(ctx, what, c, pods)
 	}
-	command, err := rs.rollback(what, now, c, pods)
-	if err != nil {
-		return now, err
-	}
 	if now.Node != rs.Node.Name {
 		if why := cmp.Or(now.Needs.Pinned, rs.State.View().Closed(rs.Node.Name, now.UID, now.Needs)); why != "" {
 			return now, cluster.Unchanged(api.Errorf(api.FailedPrecondition, what, "%s can't take the pod: %s", rs.Node.Name, why))
 		}
+	}
+	command, err := rs.rollback(what, now, c, pods)
+	if err != nil {
+		return now, err
 	}
 	if !now.Stopped {
 		if err := pods.KillPod(ctx, now); err != nil {

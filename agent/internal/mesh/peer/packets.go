@@ -21,6 +21,9 @@ const (
 
 	// RecallWindow is how long a target keeps the buffered packets of an aborted move, so that the source can fetch them.
 	RecallWindow = 500 * time.Millisecond
+	// ThawWindow replaces it if the source has to thaw the pod first, which takes a busy host longer. The pod's next move to the same
+	// target waits 5 seconds for this one to end.
+	ThawWindow = 3 * time.Second
 )
 
 // RecallPackets fetches the packets that the target of an aborted move has buffered.

@@ -69,6 +69,9 @@ func (m *Mover) send(ctx context.Context, g state.ColdMove) error {
 	if !c.idle {
 		return inUse()
 	}
+	if err := m.Files.Sharing.CheckLeftBehind(c.pod); err != nil {
+		return api.Errorf(api.FailedPrecondition, "", "%w", err).WithCure("try again when it has stopped")
+	}
 	target := peer.Client{Node: g.Target, Transport: m.Transport, Link: peer.NewLink(g.Target, 0, m.Log)}
 	err = target.Upload(ctx, frame.Cold, peer.Request{Move: g.ID}, func(w io.Writer) error {
 		if err := wire.WriteMessage(w, frame.Cold, c.header); err != nil {

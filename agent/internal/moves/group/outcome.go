@@ -95,3 +95,13 @@ func abortError(g state.Group, report api.GroupReport, errs []error) error {
 	}
 	return api.Errorf(api.Aborted, what, "%s", g.Reason)
 }
+
+// Result returns the report of a member that has moved, and else err, the group's error.
+func Result(report api.GroupReport, pod string, err error) (api.Report, error) {
+	for _, m := range report.Members {
+		if m.Pod == pod && m.Outcome == api.MemberMoved {
+			return *cmp.Or(m.Report, &api.Report{Pod: pod, From: m.From, To: m.To}), nil
+		}
+	}
+	return api.Report{}, err
+}

@@ -116,7 +116,7 @@ func (m *Manager) AwaitDeparture(ctx context.Context, p state.Pod) error {
 	defer timeout.Stop()
 	for {
 		var done <-chan struct{} // nil if there is no move to wait for
-		if move := m.byPod(p.UID); move != nil {
+		if move := m.byPod(p); move != nil {
 			done = move.done
 		} else if !m.Owner.Busy(p.UID) && (m.Kubernetes == nil || !m.Kubernetes.Busy(p.UID)) {
 			return nil
@@ -133,12 +133,12 @@ func (m *Manager) AwaitDeparture(ctx context.Context, p state.Pod) error {
 	}
 }
 
-// byPod returns the outgoing move of a pod, or nil.
-func (m *Manager) byPod(uid string) *Move {
+// byPod returns the outgoing move of a pod or of one of its volumes, or nil.
+func (m *Manager) byPod(p state.Pod) *Move {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, move := range m.running {
-		if move.plan.Pod.UID == uid {
+		if move.plan.Pod.Overlaps(p) {
 			return move
 		}
 	}

@@ -57,10 +57,9 @@ func (c *Cache) build(v state.View) (all Catalog) {
 	return all
 }
 
-// finished reports whether a controller has recorded that the pod has succeeded or failed.
+// finished reports whether a pod has ended for good, and so is no endpoint.
 func finished(v state.View, p state.Pod) bool {
-	o, _ := v.ObjectNamed(state.ObjectPod, p.Name)
-	return v.FeatureLevel() >= state.LevelWorkloads && o.UID == p.Object.UID && !o.Status.Finished.IsZero()
+	return v.FeatureLevel() >= state.LevelWorkloads && v.Finished(p)
 }
 
 // parsed is a manifest and what was read from it.

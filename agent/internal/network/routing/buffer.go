@@ -51,9 +51,9 @@ func (b *Buffer) Recall(ctx context.Context, p migrate.Plan) {
 	b.Log.Info("recalled a pod's buffered packets", "pod", p.Pod.Name, "move", p.ID, "from", p.Target, "packets", len(held))
 }
 
-// AwaitRecall waits briefly for the source of an aborted move to fetch the packets buffered here, and then drops them.
-func (b *Buffer) AwaitRecall(ctx context.Context, p migrate.Plan) {
-	for end := time.Now().Add(peer.RecallWindow); b.Router.Holds(p.Pod.UID) && time.Now().Before(end) && task.Sleep(ctx, 5*time.Millisecond); {
+// AwaitRecall waits that long for the source of an aborted move to fetch the packets buffered here, and then drops them.
+func (b *Buffer) AwaitRecall(ctx context.Context, p migrate.Plan, window time.Duration) {
+	for end := time.Now().Add(window); b.Router.Holds(p.Pod.UID) && time.Now().Before(end) && task.Sleep(ctx, 5*time.Millisecond); {
 	}
 	if lost, err := b.Router.Drop(p.Pod.UID); err != nil || lost > 0 {
 		b.Log.Warn("dropped a pod's buffered packets: the source did not fetch them", "pod", p.Pod.Name, "move", p.ID, "packets", lost, "err", err)

@@ -3,6 +3,7 @@ package admission
 import (
 	"strings"
 
+	"github.com/drover-mesh/drover/agent/internal/transfer/sharing"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/internal/inodes"
 )
@@ -12,7 +13,7 @@ func (ck *Checker) checkIdentity(out *findings, p migrate.Plan, f migrate.Facts)
 	if len(f.Numbered) == 0 {
 		return nil
 	}
-	dirs, err := ck.Driver.Dirs(p.Pod)
+	dirs, err := ck.Driver.Dirs(sharing.WithBorrowed(p.Pod))
 	var changed []string
 	for _, dir := range dirs {
 		device, numbered := f.Numbered[dir.Name]

@@ -154,7 +154,7 @@ func (r *earlyRestore) matches(history driver.History) bool {
 // StartEarly starts the runtimes and monitors of a restore while the pod still runs on its source. It tries once for each
 // move, and reports whether this call was that try.
 func (rs *Restorer) StartEarly(ctx context.Context, p migrate.Plan) (first bool) {
-	if first = rs.early.try(p.ID); first {
+	if first = rs.early.try(p.ID); first && len(p.Pod.Borrowed) == 0 { // another move is still creating those directories
 		rs.startEarly(ctx, p)
 	}
 	return first

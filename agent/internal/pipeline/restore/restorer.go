@@ -19,6 +19,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/sys/disk"
 	"github.com/drover-mesh/drover/agent/internal/transfer/backlog"
 	"github.com/drover-mesh/drover/agent/internal/transfer/paging"
+	"github.com/drover-mesh/drover/agent/internal/transfer/sharing"
 	"github.com/drover-mesh/drover/agent/internal/transfer/sockets"
 	"github.com/drover-mesh/drover/agent/internal/transfer/subpath"
 	"github.com/drover-mesh/drover/agent/migrate"
@@ -42,6 +43,7 @@ type Restorer struct {
 	PageReceiver *paging.Receiver
 	Pagers       *paging.Pagers
 	Router       *routing.Router
+	Sharing      *sharing.Volumes
 	Log          *slog.Logger
 
 	early earlyRestores
@@ -96,6 +98,9 @@ func (rs *Restorer) Restore(ctx context.Context, p migrate.Plan) (migrate.Restor
 
 // begin starts the restore, or continues the early one if there is one.
 func (rs *Restorer) begin(ctx context.Context, p migrate.Plan, early *earlyRestore, history driver.History) (podRestore, error) {
+	if err := rs.Sharing.Meet(ctx, p.ID, sharing.Received); err != nil {
+		return podRestore{}, err
+	}
 	if early != nil {
 		return rs.continueEarly(ctx, p, early, history)
 	}

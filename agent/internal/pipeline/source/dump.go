@@ -20,6 +20,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/preserve"
 	"github.com/drover-mesh/drover/agent/internal/sys/disk"
 	"github.com/drover-mesh/drover/agent/internal/transfer/memsync"
+	"github.com/drover-mesh/drover/agent/internal/transfer/sharing"
 	"github.com/drover-mesh/drover/agent/internal/transfer/sockets"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/preflight"
@@ -33,7 +34,8 @@ type dump struct {
 	saveFiles       func(context.Context) error // sets frozen, and saves what CRIU does not keep of the pod's files
 	frozen          fileReport
 	shareSearch     func() (done func()) // with the file packer
-	sockets         *sockets.Dump        // nil unless the pod talks to itself
+	meet            func(context.Context, sharing.Point) error
+	sockets         *sockets.Dump // nil unless the pod talks to itself
 	parts           []*containerDump
 	images          chan migrate.Image
 	suspendPriority func() (done func())        // suspends the CPU priority of pods during Run
@@ -99,6 +101,7 @@ func (s *Source) DumpTo(ctx context.Context, p migrate.Plan, images string) (_ I
 	watchCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	d := &dump{images: make(chan migrate.Image), stop: cancel, done: make(chan struct{}), last: make(chan migrate.Image, 3)}
 	d.suspendPriority = s.Freezer.SuspendPriority
+	d.meet = func(ctx context.Context, at sharing.Point) error { return s.meet(ctx, p, at) }
 	d.closing = s.Packets.NewClosing(p)
 	d.keepClosing = func() { d.closing.Keep(images, d.last) }
 	d.saveUnread = func() { s.Packets.SaveUnread(p.Pod, images, d.last) }
@@ -169,6 +172,14 @@ func (s *Source) DumpTo(ctx context.Context, p migrate.Plan, images string) (_ I
 	}
 	go d.forward(watchCtx, images)
 	return d, nil
+}
+
+// meet waits for the moves of the pods that share volumes with this one.
+func (s *Source) meet(ctx context.Context, p migrate.Plan, at sharing.Point) error {
+	if err := s.Sharing.Meet(ctx, p.ID, at); err != nil || at != sharing.Frozen || p.Group == "" {
+		return err
+	}
+	return s.Sharing.CheckDescriptors(p.Pod) // they have kept running since preflight
 }
 
 func (s *Source) attach(ctx context.Context, p migrate.Plan, dir string, send chan<- migrate.Image) error {
@@ -299,6 +310,9 @@ func (d *dump) Run(ctx context.Context, onLock, onDumped func() error) (err erro
 	var attaching errgroup.Group
 	defer func() { _ = attaching.Wait() }() // a dump that fails has an error of its own
 	locked := newBarrier(len(d.parts), func() error {
+		if err := d.meet(groupCtx, sharing.Frozen); err != nil {
+			return err
+		}
 		if err := d.sockets.Lock(groupCtx); err != nil {
 			return err
 		}
@@ -320,7 +334,14 @@ func (d *dump) Run(ctx context.Context, onLock, onDumped func() error) (err erro
 		for _, p := range d.parts { // CRIU writes no more images: it only releases the pod
 			p.finish()
 		}
-		return errors.Join(onDumped(), d.sockets.Unlock()) // before CRIU probes the connections, which restarts them
+		if err := d.meet(groupCtx, sharing.Dumped); err != nil {
+			return err
+		}
+		err := onDumped()
+		if err == nil {
+			err = d.meet(groupCtx, sharing.Packed)
+		}
+		return errors.Join(err, d.sockets.Unlock()) // before CRIU probes the connections, which restarts them
 	})
 	for _, p := range d.parts {
 		g.Go(func() error {

@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -19,11 +20,18 @@ import (
 
 // Facts implements [migrate.Source].
 func (s *Source) Facts(ctx context.Context, p state.Pod) (migrate.Facts, error) {
-	return s.facts(ctx, p, preflight.Target{Reservations: true}) // reserved address space matters only before a move starts
+	facts, err := s.facts(ctx, p, preflight.Target{Reservations: true}) // reserved address space matters only before a move starts
+	if why := cmp.Or(s.Sharing.CheckLeftBehind(p), s.Sharing.CheckDescriptors(p)); why != nil {
+		facts.Refusals = append(facts.Refusals, migrate.Refusal{Node: s.Node.Name, Reason: why.Error(), Cure: "try again when one of the pods has stopped"})
+	}
+	return facts, err
 }
 
 // CheckpointFacts is Facts for a checkpoint or a standby. It does not wait to see if a connection that this node keeps persists.
 func (s *Source) CheckpointFacts(ctx context.Context, p state.Pod) (migrate.Facts, error) {
+	if err := s.Sharing.CheckSoleWriter(p); err != nil {
+		return migrate.Facts{}, err
+	}
 	features, err := s.Node.Features(ctx)
 	if err != nil {
 		return migrate.Facts{}, err
@@ -41,7 +49,7 @@ func (s *Source) facts(ctx context.Context, p state.Pod, options preflight.Targe
 		return migrate.Facts{}, err
 	}
 	if status.Phase != driver.Running {
-		return migrate.Facts{}, fmt.Errorf("pod %s is not running: its phase is %s", p.Name, status.Phase)
+		return migrate.Facts{}, fmt.Errorf("pod %s is not running: its phase is %s%s", p.Name, status.Phase, s.Sharing.StopHint(p))
 	}
 	c, err := s.Driver.Layout(p.UID)
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/driver/fileid"
 	"github.com/drover-mesh/drover/agent/internal/transfer/filelock"
+	"github.com/drover-mesh/drover/agent/internal/transfer/sharing"
 	"github.com/drover-mesh/drover/agent/internal/transfer/subpath"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/preflight"
@@ -36,7 +37,7 @@ type fileReport struct {
 // newFileInspector discards what earlier moves, checkpoints and standbys have found in the pod's memory.
 func (s *Source) newFileInspector(ctx context.Context, p state.Pod, c driver.Layout, locks func() (filelock.Report, error)) (*fileInspector, error) {
 	settings, settingsErr := s.Driver.Settings(p)
-	onDisk, err := s.Driver.MakeDirs(p)
+	onDisk, err := s.Driver.MakeDirs(sharing.WithBorrowed(p))
 	i := &fileInspector{policy: fileid.Policy(settings.FileIdentity), onDisk: onDisk, inMemory: fileid.InMemory(c.Tmpfs), subPaths: c.SubPaths, locks: locks}
 	s.Finder.Forget(p.UID)
 	ctx, i.stop = context.WithCancel(context.WithoutCancel(ctx)) // a dump outlasts the call that prepares it

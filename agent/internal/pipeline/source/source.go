@@ -21,6 +21,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/transfer/filesync"
 	"github.com/drover-mesh/drover/agent/internal/transfer/freeze"
 	"github.com/drover-mesh/drover/agent/internal/transfer/memsync"
+	"github.com/drover-mesh/drover/agent/internal/transfer/sharing"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/route"
 	"github.com/drover-mesh/drover/internal/support"
@@ -57,6 +58,7 @@ type Source struct {
 	Teardown     *teardown.Teardown
 	FileSync     *filesync.Syncer
 	Finder       *fileid.Finder
+	Sharing      *sharing.Volumes
 	// Attach writes further images of a frozen pod to dir, and returns their names. It may be nil.
 	Attach func(ctx context.Context, p migrate.Plan, dir string) ([]string, error)
 	Log    *slog.Logger

@@ -15,6 +15,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/custody/teardown"
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/driver/process"
+	"github.com/drover-mesh/drover/agent/internal/mesh/peer"
 	"github.com/drover-mesh/drover/agent/internal/network/flows"
 	"github.com/drover-mesh/drover/agent/internal/network/routing"
 	"github.com/drover-mesh/drover/agent/internal/node"
@@ -25,6 +26,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/transfer/filesync"
 	"github.com/drover-mesh/drover/agent/internal/transfer/freeze"
 	"github.com/drover-mesh/drover/agent/internal/transfer/paging"
+	"github.com/drover-mesh/drover/agent/internal/transfer/sharing"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/pager/fill"
 	"github.com/drover-mesh/drover/agent/route"
@@ -57,6 +59,8 @@ type Target struct {
 	Replicas     *replica.Store
 	Restorer     *restore.Restorer
 	Router       *routing.Router
+	Sharing      *sharing.Volumes
+	View         func() state.View
 	Tasks        *task.Group
 	Teardown     *teardown.Teardown
 	Admission    *admission.Checker
@@ -128,27 +132,35 @@ func (tr *Target) Ready(ctx context.Context, p migrate.Plan) { tr.Restorer.Ready
 
 // Restore implements [migrate.Destination].
 func (tr *Target) Restore(ctx context.Context, p migrate.Plan) (migrate.Restore, error) {
+	if p.Group != "" && len(p.Pod.HeldVolumes()) > 0 {
+		if _, err := tr.Driver.MakeDirs(p.Pod); err != nil { // after a reboot, this mounts the volumes for their borrowers
+			return nil, err
+		}
+	}
 	r, err := tr.Restorer.Restore(ctx, p)
 	if err != nil {
 		return nil, err
 	}
 	return restoreWithConnections{r, func() error {
 		return errors.Join(tr.Packets.AddDetours(p), tr.Flows.Load(p.Pod, filepath.Join(tr.Node.MoveDir(p.ID), "images")))
-	}}, nil
+	}, func(ctx context.Context) error { return tr.Sharing.Meet(ctx, p.ID, sharing.Restored) }}, nil
 }
 
 // restoreWithConnections redirects the pod's closing connections and completes its tracked ones while CRIU restores it.
 type restoreWithConnections struct {
 	migrate.Restore
-	add func() error
+	add  func() error
+	meet func(context.Context) error // waits for the pods that share its volumes
 }
 
 // Wait implements [migrate.Restore].
 func (r restoreWithConnections) Wait(ctx context.Context) error {
 	added := make(chan error, 1)
 	go func() { added <- r.add() }()
-	err := r.Restore.Wait(ctx)
-	return cmp.Or(err, <-added)
+	if err := cmp.Or(r.Restore.Wait(ctx), <-added); err != nil {
+		return err
+	}
+	return r.meet(ctx)
 }
 
 // Cancel implements [migrate.Destination].
@@ -186,7 +198,7 @@ func (tr *Target) Discard(ctx context.Context, p migrate.Plan) error {
 	if err := tr.Restorer.Cancel(ctx, p); err != nil {
 		return err
 	}
-	tr.Packets.AwaitRecall(ctx, p)
+	tr.Packets.AwaitRecall(ctx, p, tr.recallWindow(p))
 	if err := tr.Teardown.RemovePod(ctx, p.Pod, true); err != nil {
 		return err
 	}
@@ -195,6 +207,16 @@ func (tr *Target) Discard(ctx context.Context, p migrate.Plan) error {
 	}
 	support.LogCRIU(tr.Log, p.ID, tr.Node.MoveDir(p.ID))
 	return os.RemoveAll(tr.Node.MoveDir(p.ID))
+}
+
+// recallWindow returns how long to keep the pod's packets for its source. That fetches them only after it has ended its dump and thawed
+// the pod. It never does if it was lost, or had not come to the freeze.
+func (tr *Target) recallWindow(p migrate.Plan) time.Duration {
+	_, err := os.Stat(filepath.Join(tr.Node.MoveDir(p.ID), "images", driver.HistoryImage))
+	if now, _ := tr.View().PodByUID(p.Pod.UID); err != nil || now.Origin != nil && now.Origin.Epoch > p.Pod.Epoch {
+		return peer.RecallWindow
+	}
+	return peer.ThawWindow
 }
 
 // Destroy implements [migrate.Destination].

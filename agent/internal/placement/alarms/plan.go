@@ -100,11 +100,11 @@ func (s situation) precautions(n state.Node, age time.Duration) (commands []stat
 	left, leaving, wait := s.left(n), s.leaving(n), settleTime
 	if left > shortNotice && n.Kubernetes == nil { // the kubelet's pods have no standbys
 		for _, p := range s.pods(n) {
-			if p.Standby == nil {
+			if p.Standby == nil && s.protectable(p) {
 				commands = append(commands, state.Protect{UID: p.UID})
 			}
 		}
-		if slices.ContainsFunc(leaving, func(p state.Pod) bool { return p.Standby == nil || p.Standby.Checkpoint == "" }) {
+		if slices.ContainsFunc(leaving, func(p state.Pod) bool { return s.protectable(p) && (p.Standby == nil || p.Standby.Checkpoint == "") }) {
 			wait = standbyWait
 		}
 	}
@@ -112,6 +112,11 @@ func (s situation) precautions(n state.Node, age time.Duration) (commands []stat
 		commands = append(commands, state.Evacuate{Node: n.Name})
 	}
 	return commands
+}
+
+// protectable reports whether the other users of a pod's volumes let it have a standby.
+func (s situation) protectable(p state.Pod) bool {
+	return len(p.Borrowed) == 0 && s.view.CheckStandby(p) == ""
 }
 
 // undo returns the commands that end the evacuations and standbys whose alarms are over.

@@ -37,3 +37,11 @@ func awaitedVolumes(v state.View) map[string]string {
 	}
 	return awaited
 }
+
+// awaitsHolder reports whether a pod without processes borrows a volume that is still on its node. It can only follow that.
+func awaitsHolder(v state.View, p state.Pod) bool {
+	return v.Idle(p) && slices.ContainsFunc(p.Borrowed, func(name string) bool {
+		volume, _ := v.Volume(name)
+		return volume.Node == p.Node
+	})
+}

@@ -293,6 +293,8 @@ func toDrain(v state.View, node string, busy func(uid string) bool) (free []stat
 			blocked = append(blocked, blockedPod{Pod: p, why: "it is moving: " + move.String()})
 		case busy(p.UID):
 			blocked = append(blocked, blockedPod{Pod: p, why: "it is being started, moved or removed"})
+		case awaitsHolder(v, p):
+			blocked = append(blocked, blockedPod{Pod: p, why: "it follows a volume that has not left", movable: true})
 		default:
 			free = append(free, p)
 		}
@@ -304,9 +306,7 @@ func toDrain(v state.View, node string, busy func(uid string) bool) (free []stat
 // staysBehind reports whether a pod belongs to a DaemonSet, or to a Job and has finished. A finished pod does leave if it
 // holds a named volume.
 func staysBehind(v state.View, p state.Pod) bool {
-	o, _ := v.ObjectNamed(state.ObjectPod, p.Name)
-	finished := o.UID == p.Object.UID && !o.Status.Finished.IsZero()
-	return p.Needs.Daemon || finished && (len(p.Needs.Volumes) == 0 || !movesCold(v))
+	return p.Needs.Daemon || v.Finished(p) && (len(p.HeldVolumes()) == 0 || !movesCold(v))
 }
 
 // toReturn returns the pods that a drain moved away from a node, and that have not been moved since.
@@ -317,6 +317,8 @@ func toReturn(v state.View, node string) (free []state.Pod, blocked []blockedPod
 		case p.DrainedFrom != node || p.Node == node || p.Deleting:
 		case moving:
 			blocked = append(blocked, blockedPod{Pod: p, why: "it is moving: " + move.String()})
+		case awaitsHolder(v, p):
+			blocked = append(blocked, blockedPod{Pod: p, why: "it follows a volume that has not left", movable: true})
 		default:
 			free = append(free, p)
 		}

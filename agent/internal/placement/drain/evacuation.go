@@ -173,7 +173,7 @@ func (e *evacuation) drain(moving context.Context, progress api.DrainProgress) *
 	d.move = func(ctx context.Context, p state.Pod, target string, progress api.Progress) (api.Report, bool, error) {
 		if e.inGroup(p) {
 			report, err := groups[e.plan.jobOf(p.UID)]()
-			moved, err := memberResult(report, p.Name, err)
+			moved, err := group.Result(report, p.Name, err)
 			return moved, false, err
 		}
 		report, err := e.dispatch.Move(ctx, p, target, api.MoveOptions{}, progress)
@@ -224,14 +224,4 @@ func (e *evacuation) moveGroup(ctx context.Context, d *drain, j *job) (api.Group
 		return api.GroupReport{}, err
 	}
 	return e.groups.Move(ctx, members, api.MoveOptions{}, func(pod string) api.Progress { return podProgress{d, pod} })
-}
-
-// memberResult returns one pod's part of a group's result. Some members can have moved although the group has an error.
-func memberResult(report api.GroupReport, pod string, err error) (api.Report, error) {
-	for _, m := range report.Members {
-		if m.Pod == pod && m.Outcome == api.MemberMoved {
-			return *cmp.Or(m.Report, &api.Report{Pod: pod, From: m.From, To: m.To}), nil
-		}
-	}
-	return api.Report{}, err
 }

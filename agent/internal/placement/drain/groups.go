@@ -50,7 +50,7 @@ func (g *nodeGroups) extend(moving context.Context, d *drain, dryRun bool) {
 			return move(ctx, p, target, progress)
 		}
 		report, err := m.move()
-		moved, err := memberResult(report, p.Name, err)
+		moved, err := group.Result(report, p.Name, err)
 		return moved, false, err
 	}
 }

@@ -37,11 +37,12 @@ type sitePlan struct {
 	links   []*link
 }
 
-// place chooses the targets. The largest requests go first, because they are the hardest to fit.
+// place chooses the targets. The largest requests go first, because they are the hardest to fit. A pod that borrows volumes
+// follows their holders.
 func (s *sitePlan) place(items []*item) {
 	s.items, s.byUID, s.targets = items, map[string]*item{}, map[string]string{}
 	slices.SortStableFunc(items, func(a, b *item) int {
-		return cmp.Or(cmp.Compare(b.Needs.Memory, a.Needs.Memory), cmp.Compare(b.Needs.CPU, a.Needs.CPU))
+		return cmp.Or(len(a.Borrowed)-len(b.Borrowed), cmp.Compare(b.Needs.Memory, a.Needs.Memory), cmp.Compare(b.Needs.CPU, a.Needs.CPU))
 	})
 	for _, set := range s.tiedSets() {
 		s.placeGroup(set)
@@ -102,7 +103,7 @@ func (l *link) observe(rate float64) {
 	}
 }
 
-// tiedSets returns the sets of running pods that can only leave together, because of required affinity or latency bounds.
+// tiedSets returns the sets of running pods that can only leave together, because of volumes, required affinity or latency bounds.
 func (s *sitePlan) tiedSets() (sets [][]*item) {
 	running := slices.DeleteFunc(slices.Clone(s.items), func(it *item) bool { return it.idle || it.why != "" })
 	for _, it := range running {
@@ -132,7 +133,7 @@ func (s *sitePlan) partners(it *item, others []*item) (partners []*item) {
 		return nil
 	}
 	closest := slices.MinFunc(fits, func(a, b state.Fit) int { return len(a.Reasons) - len(b.Reasons) })
-	if it.Needs.Placement == nil && len(s.view.PolicyViolations(it.Pod, closest.Node, r.Measured, nil)) == 0 {
+	if it.Needs.Placement == nil && len(s.view.Sharers(it.Pod)) == 0 && len(s.view.PolicyViolations(it.Pod, closest.Node, r.Measured, nil)) == 0 {
 		return nil
 	}
 	for _, other := range others {

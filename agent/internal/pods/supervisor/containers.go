@@ -123,6 +123,11 @@ func (su *Supervisor) create(ctx context.Context, p state.Pod) error {
 	if err != nil {
 		return err
 	}
+	defer su.volumes.lock(p.Needs.Volumes)()
+	if err := su.checkVolumes(p.UID, p.Needs.Volumes); err != nil {
+		return err
+	}
+	p.Borrowed = su.volumesInUse(p) // whoever holds them, their directories must stay
 	if err := su.Driver.Create(ctx, p, netns); err != nil {
 		return err
 	}

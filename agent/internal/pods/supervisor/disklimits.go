@@ -153,7 +153,7 @@ func (su *Supervisor) stopForDisk(ctx context.Context, p state.Pod) {
 	if fenced, _ := su.Runtime.WholeFrozen(p.UID); fenced || !su.runnable(p) {
 		return
 	}
-	p, _ = su.Owner.Owns(p)
+	p, _ = su.Owner.Owns(p)            // runnable has checked that
 	why, _ := su.overDiskLimit(ctx, p) // a start or an update may have ended since the scan, which also reports any error
 	if why == "" {
 		return

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/agent/route"
@@ -64,6 +65,9 @@ func (su *Supervisor) StartStopped(ctx context.Context, p state.Pod, startLost f
 
 // startStopped commits the start of a locked pod, and starts its first containers.
 func (su *Supervisor) startStopped(ctx context.Context, what string, p state.Pod, startLost func(context.Context, state.Pod) (bool, error)) error {
+	if err := su.checkVolumes(p.UID, p.Needs.Volumes); err != nil {
+		return api.Errorf(api.FailedPrecondition, what, "%w", err).WithCure("try again when that pod runs")
+	}
 	if err := su.Teardown.ClearFailure(p.UID); err != nil {
 		return fmt.Errorf("%s: %w", what, err)
 	}

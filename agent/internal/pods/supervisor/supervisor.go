@@ -51,6 +51,7 @@ type Supervisor struct {
 	inputsChecks atomic.Pointer[map[string]inputsCheck] // by UID
 	awaited      sync.Map                               // the UIDs of reserveStart
 	allowances   sync.Map                               // of allowExcess, by UID
+	volumes      volumeLocks
 }
 
 var _ driver.Supervisor = (*Supervisor)(nil)
@@ -103,6 +104,9 @@ func (su *Supervisor) prepare(ctx context.Context, m *pod.Manifest) (state.Creat
 // commitAndStart removes the pod again if start fails.
 func (su *Supervisor) commitAndStart(ctx context.Context, c state.CreatePod, start func(context.Context, state.Pod) error) (state.Pod, error) {
 	what := "running pod " + c.Name
+	if err := su.checkVolumes(c.UID, c.Needs.Volumes); err != nil {
+		return state.Pod{}, api.Errorf(api.FailedPrecondition, what, "%w", err).WithCure("try again when that pod runs")
+	}
 	su.Owner.TryLockFor(ownership.Starting, c.UID)
 	defer su.Owner.Unlock(c.UID)
 	r, err := su.Proposer.ProposeAndSync(ctx, what, c)

@@ -43,4 +43,5 @@ var _ interface {
 	api.SupportCollector
 	api.Upgrader
 	droverv1connect.TaintsHandler
+	SharesVolumes(pod string) bool
 } = Backend{}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"strings"
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
@@ -37,7 +38,13 @@ func (h *Volumes) ListVolumes(ctx context.Context) ([]api.Volume, error) {
 	}
 	out := []api.Volume{}
 	for _, x := range v.Volumes() {
-		out = append(out, api.Volume{Name: x.Name, Node: x.Node, Pod: names[x.Pod]})
+		var others []string
+		for _, p := range v.VolumeUsers(x.Name) {
+			if p.UID != x.Pod && !v.Finished(p) {
+				others = append(others, p.Name)
+			}
+		}
+		out = append(out, api.Volume{Name: x.Name, Node: x.Node, Pod: names[x.Pod], SharedWith: strings.Join(others, ",")})
 	}
 	return out, nil
 }

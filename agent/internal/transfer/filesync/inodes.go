@@ -9,6 +9,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/driver/fileid"
 	"github.com/drover-mesh/drover/agent/internal/sys/disk"
+	"github.com/drover-mesh/drover/agent/internal/transfer/sharing"
 	"github.com/drover-mesh/drover/internal/inodes"
 	"github.com/drover-mesh/drover/volumes"
 )
@@ -37,17 +38,51 @@ func (p *Packer) chooseNumbered(ctx context.Context, dirs []driver.Dir, frozen b
 	if err != nil {
 		return err
 	}
+	borrowed, err := p.numberedByBorrowers(ctx)
+	if err != nil {
+		return err
+	}
 	for _, dir := range dirs {
-		if !p.policy.Keeps(dir, open) {
+		births, wanted := borrowed[dir.Path]
+		if !wanted && !p.policy.Keeps(dir, open) {
 			continue
 		}
 		layout, err := inodes.LayoutOf(dir.Path)
 		if err != nil {
 			return err
 		}
-		p.numbered[dir.Name] = &numberedDir{layout: layout, births: p.policy.KeepsBirths(dir)}
+		p.numbered[dir.Name] = &numberedDir{layout: layout, births: births || p.policy.KeepsBirths(dir)}
 	}
 	return nil
+}
+
+// numberedByBorrowers returns the paths of the volumes whose inode numbers other pods rely on, and whether birth times count too.
+func (p *Packer) numberedByBorrowers(ctx context.Context) (map[string]bool, error) {
+	births := map[string]bool{}
+	if p.move == "" { // they are no part of a checkpoint
+		return births, nil
+	}
+	for _, other := range p.syncer.Sharing.Borrowers(p.pod) {
+		settings, err := p.syncer.Driver.Settings(other)
+		if err != nil {
+			return nil, err
+		}
+		dirs, err := p.syncer.Driver.Dirs(sharing.WithBorrowed(other))
+		if err != nil {
+			return nil, err
+		}
+		policy := fileid.Policy(settings.FileIdentity)
+		open, err := p.syncer.Finder.Databases(ctx, p.syncer.Driver, other, dirs, policy)
+		if err != nil {
+			return nil, err
+		}
+		for _, dir := range dirs {
+			if policy.Keeps(dir, open) {
+				births[dir.Path] = births[dir.Path] || policy.KeepsBirths(dir)
+			}
+		}
+	}
+	return births, nil
 }
 
 // ShareSearch lets the generations of a frozen pod use the dump's search for open files instead of their own, until done is called.

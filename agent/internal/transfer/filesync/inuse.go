@@ -21,14 +21,19 @@ type inUse struct {
 	names map[string]bool // the base names of those paths
 }
 
-// filesInUse scans the mappings of a pod's processes, and their descriptors if open is set.
+// filesInUse scans the mappings of a pod's processes, and their descriptors if open is set. It includes the other writers of
+// the pod's volumes.
 func (s *Syncer) filesInUse(p state.Pod, open bool) (inUse, error) {
 	u := inUse{paths: map[string]bool{}, names: map[string]bool{}}
 	if open {
 		u.open = volumes.Inodes{}
 	}
-	err := process.Each(s.Driver, p, u.add)
-	return u, err
+	for _, writer := range append(s.Sharing.Writers(p), p) {
+		if err := process.Each(s.Driver, writer, u.add); err != nil {
+			return u, err
+		}
+	}
+	return u, nil
 }
 
 // storesToFiles reports whether a pod can modify a file on disk through a mapping, now or after an mprotect.

@@ -16,6 +16,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/driver/fileid"
 	"github.com/drover-mesh/drover/agent/internal/mesh/frame"
+	"github.com/drover-mesh/drover/agent/internal/transfer/sharing"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/transport/wire"
 	"github.com/drover-mesh/drover/volumes"
@@ -28,6 +29,7 @@ const longestWrite = time.Minute
 type Packer struct {
 	syncer *Syncer
 	pod    state.Pod
+	move   string                      // "" for a checkpoint
 	Last   map[string]volumes.Manifest // each directory as last packed, by name
 	logs   map[string]logMark
 	// watches has the watch of each volume, by directory name. If it is nil, every file is scanned.
@@ -93,6 +95,9 @@ func (p *Packer) prioritizePods() (done func()) {
 // PackLast implements [migrate.Upper]. It packs watched volumes during the dump, and again after it. The second pass only picks
 // up the links that CRIU has created, which the watch finds at once.
 func (p *Packer) PackLast(ctx context.Context, w io.Writer, dumped <-chan struct{}) error {
+	if err := p.syncer.Sharing.Await(ctx, p.move, sharing.Frozen); err != nil {
+		return err
+	}
 	dirs, used, err := p.scanFrozen(ctx)
 	if err != nil {
 		return err
@@ -180,7 +185,8 @@ func (p *Packer) flush(ctx context.Context, dirs []driver.Dir, lift func() (rest
 	}
 	now := time.Now()
 	paused, err := p.syncer.Freezer.Pause(ctx, p.pod.UID, lift)
-	if earliest := now.Add(-longestWrite); paused {
+	// Other writers are not paused: that could thaw one which its own move has just frozen.
+	if earliest := now.Add(-longestWrite); paused && len(p.syncer.Sharing.Writers(p.pod)) == 0 {
 		p.lastPause = now
 		for _, v := range p.watches {
 			err = errors.Join(err, v.paused())
@@ -194,10 +200,14 @@ func (p *Packer) flush(ctx context.Context, dirs []driver.Dir, lift func() (rest
 // protect makes the next store through each shared mapping update the file's timestamp, as the first store through a new
 // mapping does. That requires syncing the whole file system, including the data of other pods.
 func (p *Packer) protect(dirs []driver.Dir) error {
-	if stores, err := p.syncer.storesToFiles(p.pod, dirs); err != nil || !stores {
-		return err
+	for _, writer := range append(p.syncer.Sharing.Writers(p.pod), p.pod) {
+		if stores, err := p.syncer.storesToFiles(writer, dirs); err != nil {
+			return err
+		} else if stores {
+			return syncDirs(dirs)
+		}
 	}
-	return syncDirs(dirs)
+	return nil
 }
 
 func syncDirs(dirs []driver.Dir) error {

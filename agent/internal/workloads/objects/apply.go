@@ -105,7 +105,7 @@ func (p *plan) add(in manifest.Object) error {
 	o, exists := p.view.Object(key)
 	if o.Status.Phase == Terminating { // a new UID protects it from the leader's removal
 		p.revived, exists = append(p.revived, state.ObjectRef{Key: key, UID: o.UID}), false
-		p.view, _ = p.view.Try(state.ChangeObjects{Delete: p.revived})
+		p.view, _ = p.view.Try(state.ChangeObjects{Delete: p.revived}) // a deletion by UID is never refused
 	}
 	if !exists {
 		o = state.Object{Kind: key.Kind, Namespace: key.Namespace, Name: key.Name, UID: strings.ToLower(rand.Text()), Created: time.Now()}

@@ -29,6 +29,7 @@ type Service struct {
 	Readiness func() cluster.Readiness
 	// Seal encrypts the values in a Secret's manifest. The same values must give the same result.
 	Seal func(ctx context.Context, manifest []byte) ([]byte, error)
+	// Lost says whose pods are no endpoints. Unlike Readiness, it allows for the restart of an agent.
 	Lost func(node string) bool
 
 	catalog catalog.Cache

@@ -39,7 +39,7 @@ func everything(prefix, address string) []state.Command {
 			Name: name, UID: name, Node: "ams", Created: noon, Manifest: manifest, Containers: containers, Object: state.ObjectVersion{UID: name, Generation: 1},
 		})
 	}
-	return append(all,
+	return append(append(all, sharing(prefix, containers)...),
 		state.ReportReadiness{Node: "ams", Pods: []state.Readiness{{UID: serving, Epoch: 1, Ready: true}}},
 		state.StopPod{Name: full, UID: full, Stopped: true, Reason: "it used too much disk", Epoch: 1},
 		state.DisruptPod{Name: restored, UID: restored, WhileReady: []string{serving}},
@@ -49,4 +49,22 @@ func everything(prefix, address string) []state.Command {
 		},
 		state.MarkDeleting{Name: serving, UID: serving},
 	)
+}
+
+// sharing leaves two pods on one claim, of which one has completed its move while the other wanted to go back.
+func sharing(name string, containers []state.Container) []state.Command {
+	pods := []string{name + "-holder", name + "-borrower"}
+	all := []state.Command{
+		state.ChangeObjects{Put: []state.Object{{Kind: state.ObjectClaim, Namespace: "default", Name: name, UID: name, Manifest: json.RawMessage(`{}`), Created: noon}}},
+		state.CreateGroup{Group: name, Pods: pods},
+	}
+	var moves []state.Command
+	for _, pod := range pods {
+		all = append(all, state.CreatePod{
+			Name: pod, UID: pod, Node: "ams", Created: noon, Manifest: json.RawMessage(`{}`), Containers: containers, Needs: state.Needs{Volumes: []string{name}},
+		})
+		moves = append(moves, state.Reserve{Migration: pod, Pod: pod, Source: "ams", Target: "fra", Group: name},
+			state.AdvanceMember{Migration: pod, Node: "fra", Stage: state.MemberVerified})
+	}
+	return append(append(all, moves...), state.Return{Migration: pods[1], Node: "fra", Reason: "no restore"}, state.Complete{Migration: pods[0], Node: "fra"})
 }

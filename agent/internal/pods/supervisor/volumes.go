@@ -1,0 +1,64 @@
+package supervisor
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/drover-mesh/drover/state"
+)
+
+// volumeLocks lets one pod at a time prepare a named volume, which may mean replacing its directory by an image.
+type volumeLocks struct {
+	held sync.Map // by name, a channel that is closed at the unlock
+}
+
+// lock needs sorted names.
+func (l *volumeLocks) lock(names []string) (unlock func()) {
+	released := make(chan struct{})
+	for _, name := range names {
+		for {
+			other, taken := l.held.LoadOrStore(name, released)
+			if !taken {
+				break
+			}
+			if done, ok := other.(chan struct{}); ok {
+				<-done
+			}
+		}
+	}
+	return func() {
+		for _, name := range names {
+			l.held.Delete(name)
+		}
+		close(released)
+	}
+}
+
+// checkVolumes fails while another pod is being restored, which replaces the directories of its volumes.
+func (su *Supervisor) checkVolumes(uid string, names []string) error {
+	for _, name := range names {
+		for _, user := range su.otherUsers(uid, name) {
+			if restoring, err := su.Owner.AwaitsStart(user); err != nil {
+				return err
+			} else if restoring {
+				return fmt.Errorf("volume %s is still being restored with pod %s", name, user.Name)
+			}
+		}
+	}
+	return nil
+}
+
+// volumesInUse returns those of a pod's volumes that another pod may have mounted.
+func (su *Supervisor) volumesInUse(p state.Pod) []string {
+	return slices.DeleteFunc(slices.Clone(p.Needs.Volumes), func(name string) bool {
+		return !slices.ContainsFunc(su.otherUsers(p.UID, name), func(user state.Pod) bool {
+			status, err := su.Runtime.Status(user.UID)
+			return err == nil && (len(status.Live()) > 0 || !su.State.View().Idle(user))
+		})
+	})
+}
+
+func (su *Supervisor) otherUsers(uid, volume string) []state.Pod {
+	return slices.DeleteFunc(su.State.View().VolumeUsers(volume), func(p state.Pod) bool { return p.UID == uid || p.Node != su.Node.Name })
+}
