@@ -58,3 +58,20 @@ func TestFormatOfExitedContainer(t *testing.T) {
 		}
 	})
 }
+
+func TestFormatOfAPodWithTheKubeletsRules(t *testing.T) {
+	in := func(dir string) *Runtime {
+		return &Runtime{config: Config{StateDir: dir, RunDir: filepath.Join(dir, "run")}}
+	}
+	fixture.Format(t, "kubelet-rules", func(dir string) error {
+		r := in(dir)
+		c := r.container("u1", "redis")
+		defer r.markStopped("u1", "redis")
+		return errors.Join(os.MkdirAll(c.bundle, 0o700), os.MkdirAll(c.run, 0o700), r.writeSpec(Spec{UID: "u1", Manifest: parse(t, with("", "")), KubeletEnv: true}))
+	}, func(t *testing.T, dir string) {
+		s, err := in(dir).spec("u1")
+		require.NoError(t, err)
+		require.True(t, s.KubeletEnv)
+		require.False(t, in(dir).ExitedOnItsOwn("u1", ContainerStatus{Name: "redis", Phase: Exited}))
+	})
+}

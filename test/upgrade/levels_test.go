@@ -142,10 +142,14 @@ func TestRaftFilesOfLevel8Open(t *testing.T) {
 	}
 }
 
-// level9 is the commit that wrote the fixtures of feature level 9, see testdata/write/workloads.
-const level9 = "d37d25ad"
-
+// The second commit has added shared claims to testdata/write/workloads.
 func TestRaftFilesOfLevel9Open(t *testing.T) {
+	for _, commit := range []string{"d37d25ad", "549988e1"} {
+		t.Run(commit, func(t *testing.T) { openLevel9(t, commit) })
+	}
+}
+
+func openLevel9(t *testing.T, level9 string) {
 	found, err := quorum.Inspect(fixture.Unpack(t, level9, "raft"), slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	for _, prefix := range []string{"snap", "log"} {
