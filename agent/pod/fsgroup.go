@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -16,7 +17,7 @@ import (
 
 // applyFSGroup applies the pod's fsGroup, if it has one, to its volumes, as Kubernetes does
 // (pkg/volume/volume_linux.go). The group owns every file, gets read and write access, and is inherited by new files.
-// hostPath volumes are left alone.
+// hostPath volumes are left alone. So is a shared volume that the pod only reads: it could lock out the pod that writes.
 func (r *Runtime) applyFSGroup(s Spec) error {
 	context := s.Manifest.pod.Spec.SecurityContext
 	if context == nil || context.FSGroup == nil {
@@ -24,7 +25,7 @@ func (r *Runtime) applyFSGroup(s Spec) error {
 	}
 	rootOnly := context.FSGroupChangePolicy != nil && *context.FSGroupChangePolicy == corev1.FSGroupChangeOnRootMismatch
 	for _, v := range s.Manifest.Volumes() {
-		if v.Kind == HostVolume || v.ReadOnly {
+		if v.Kind == HostVolume || v.ReadOnly || slices.Contains(s.InUse, v.Claim) && !s.Manifest.mountsWritable(v.Name) {
 			continue
 		}
 		if err := chgrpTree(r.volumeDir(s, v), int(*context.FSGroup), rootOnly); err != nil {
@@ -32,6 +33,12 @@ func (r *Runtime) applyFSGroup(s Spec) error {
 		}
 	}
 	return nil
+}
+
+func (m *Manifest) mountsWritable(volume string) bool {
+	return slices.ContainsFunc(slices.Concat(m.pod.Spec.InitContainers, m.pod.Spec.Containers), func(c corev1.Container) bool {
+		return slices.ContainsFunc(c.VolumeMounts, func(mount corev1.VolumeMount) bool { return mount.Name == volume && !mount.ReadOnly })
+	})
 }
 
 // chgrpTree works from the leaves up, so a correct root proves that the whole tree is done. Another pod may be using the

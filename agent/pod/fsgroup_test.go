@@ -1,6 +1,7 @@
 package pod
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
@@ -24,4 +25,17 @@ func TestFSGroupStaysInItsVolume(t *testing.T) {
 	info, err := os.Stat(secret)
 	require.NoError(t, err)
 	require.EqualValues(t, 0o600, info.Mode())
+}
+
+func TestAReaderKeepsTheGroupOfAVolumeInUse(t *testing.T) {
+	m := parse(t, fmt.Sprintf(`{apiVersion: v1, kind: Pod, metadata: {name: a}, spec: {securityContext: {fsGroup: %d},
+  volumes: [{name: v, persistentVolumeClaim: {claimName: db}}],
+  containers: [{name: main, image: a, volumeMounts: [{name: v, mountPath: /v, readOnly: true}]}]}}`, os.Getgid()))
+	for _, inUse := range [][]string{nil, {"db"}} {
+		dir := t.TempDir()
+		require.NoError(t, new(Runtime).applyFSGroup(Spec{Manifest: m, Volumes: map[string]string{"v": dir}, InUse: inUse}))
+		info, err := os.Stat(dir)
+		require.NoError(t, err)
+		require.Equal(t, inUse == nil, info.Mode()&os.ModeSetgid != 0)
+	}
 }

@@ -71,6 +71,7 @@ type Spec struct {
 	Containers []Container       // the manifest's containers, with their local details; init containers first
 	Volumes    map[string]string // disk volumes: name in the pod -> directory on this host
 	KubeletEnv bool              `json:",omitempty"` // see the field of state.Pod
+	InUse      []string          `json:"-"`          // the named volumes that other pods use while this one is created
 
 	inputs     *podconfig.Inputs // set only while variables or files are made from them
 	services   map[string]string // their variables; set only while a bundle is written

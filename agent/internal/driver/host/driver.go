@@ -53,11 +53,13 @@ func (d *Driver) Create(ctx context.Context, p state.Pod, netns string) error {
 	if err := d.makeImages(ctx, p); err != nil {
 		return err
 	}
+	borrowed := p.Borrowed
 	p.Borrowed = nil // after a reboot, this pod may be the first to mount them
 	spec, err := d.spec(ctx, p, netns, d.layers.Mount)
 	if err != nil {
 		return err
 	}
+	spec.InUse = borrowed
 	return d.runtime.Create(ctx, spec)
 }
 
