@@ -32,7 +32,7 @@ func (v View) describeTie(p, other Pod, volume string) string {
 	case v.Idle(p) || v.Idle(other):
 		return fmt.Sprintf(shared+"they can move only if both run or both are stopped", other.Name, volume)
 	}
-	return fmt.Sprintf(shared+"must go along in a live move, or be stopped first", other.Name, volume)
+	return fmt.Sprintf(shared+"must go along, or be stopped if it can't", other.Name, volume)
 }
 
 // checkCompany returns why a pod can't move to target in that group, or "". group is zero for a pod that moves alone.

@@ -84,17 +84,8 @@ func (v View) connected(p Pod, counts func(Pod) bool) []Pod {
 func (v View) checkSharing(pod Pod) (reason string) {
 	for _, name := range pod.Needs.Volumes {
 		for _, user := range v.beside(pod, name) {
-			used := "volume " + name + " is used by pod " + user.Name
-			switch {
-			case v.Finished(user) && user.Standby == nil:
-			case user.Deleting:
-				return used + ", which is being removed"
-			case !v.shareable(v.metaFor(pod).Namespace, name):
-				return used + ", and only a PersistentVolumeClaim with the access mode ReadWriteOnce can be shared"
-			case user.Migration != "":
-				return used + ", which is moving"
-			case user.Standby != nil && (pod.Standby != nil || v.Writes(pod, name)):
-				return used + ", which has a standby: other pods must mount it readOnly, and can have no standby"
+			if why := v.conflict(pod, user, name); why != "" {
+				return "volume " + name + " is used by pod " + user.Name + why
 			}
 		}
 	}
@@ -103,6 +94,22 @@ func (v View) checkSharing(pod Pod) (reason string) {
 	}
 	if pod.Standby != nil {
 		return v.CheckStandby(pod)
+	}
+	return ""
+}
+
+// conflict says what keeps a pod from joining one user of a volume, or returns "".
+func (v View) conflict(pod, user Pod, volume string) string {
+	switch shareable, writes := v.Shareable(v.metaFor(pod).Namespace, volume), v.Writes(pod, volume); {
+	case v.Finished(user) && user.Standby == nil:
+	case user.Deleting && (!shareable || user.Next != nil || writes && v.Writes(user, volume)): // it may be this pod's predecessor
+		return ", which is being removed"
+	case !shareable:
+		return " (to share it, apply a PersistentVolumeClaim with the access mode ReadWriteOnce)"
+	case user.Migration != "":
+		return ", which is moving"
+	case user.Standby != nil && (pod.Standby != nil || writes):
+		return ", which has a standby: other pods must mount it readOnly, and can have no standby"
 	}
 	return ""
 }
@@ -163,8 +170,8 @@ func (v View) checkSoleUser(pod Pod) (reason string) {
 	return v.checkBesideVolumes(pod)
 }
 
-// shareable reports whether the claim of a volume allows several pods. A volume that nobody has declared does not.
-func (v View) shareable(namespace, volume string) bool {
+// Shareable reports whether the claim of a volume allows several pods. A volume that nobody has declared does not.
+func (v View) Shareable(namespace, volume string) bool {
 	var claim struct {
 		Spec struct{ AccessModes []string }
 	}

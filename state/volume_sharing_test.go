@@ -73,14 +73,15 @@ func TestOnlyAReadWriteOnceClaimIsShared(t *testing.T) {
 	require.Equal(t, "ams", Schedule(m.View(), Request{Needs: db.Needs, Manifest: db.Manifest}).Node)
 	must(t, m, db)
 	requireHolder(t, m, "ams", "db")
-	refuses(t, m, mounting("c", true, "own"), "used by pod a, and only a PersistentVolumeClaim")
-	refuses(t, m, mounting("c", true, "undeclared"), "used by pod b, and only a PersistentVolumeClaim")
+	refuses(t, m, mounting("c", true, "own"), "used by pod a (to share it, apply a PersistentVolumeClaim")
+	refuses(t, m, mounting("c", true, "undeclared"), "used by pod b (to share it, apply a PersistentVolumeClaim")
 
 	must(t, m, MarkDeleting{Name: "db"})
 	refuses(t, m, writing("next"), "db, which is being removed")
 	must(t, m, DeletePod{"db", "db"})
 	requireHolder(t, m, "ams", "web")
-	for i := range MaxGroup - 1 {
+	applyAll(t, m, MarkDeleting{Name: "web"}, writing("next"))
+	for i := range MaxGroup - 2 {
 		must(t, m, reading(fmt.Sprint("r", i)))
 	}
 	refuses(t, m, reading("last"), "at most 32")

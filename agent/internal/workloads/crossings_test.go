@@ -81,3 +81,14 @@ func TestTheYoungestPodIsSurplusBelowTheLevel(t *testing.T) {
 		require.Equal(t, oldest, m.uids())
 	})
 }
+
+func TestAPodThatWaitsForASharedClaimIsUnavailable(t *testing.T) {
+	simulateLatest(t, func(t *testing.T, m *simMesh) {
+		const mount = ", volumeMounts: [{name: data, mountPath: /data}]"
+		m.apply(state.ObjectClaim, "data", "")
+		require.Equal(t, Ready, m.apply(state.ObjectDeployment, "web", replicas(2, runs("v1"+mount)+claim)).Phase)
+		m.must(state.ChangeObjects{Delete: []state.ObjectRef{{Key: m.object(state.ObjectPod, m.names()[1]).Key()}}})
+		m.apply(state.ObjectDeployment, "web", replicas(2, runs("unready"+mount)+claim), m.keepsServing(1))
+		require.Equal(t, Ready, m.apply(state.ObjectDeployment, "web", replicas(2, runs("v3"+mount)+claim), m.keepsServing(1)).Phase)
+	})
+}

@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -124,10 +125,23 @@ func (d *deployment) inPlace() {
 	d.live = d.trim(d.live, d.desired, isSurplus)
 	d.add(d.desired-len(d.live), d.want)
 	// A pod that has never had a node may be waiting for the port or the claim of one that is outdated.
+	exclusive := d.followsKubernetes() && !d.sharesClaims()
 	started := slices.DeleteFunc(slices.Clone(d.live), func(r replica) bool {
-		return d.followsKubernetes() && !r.outdated && !r.placed() && r.Status.Phase == Waiting && !d.view.AwaitsReplacement(r.QualifiedName())
+		return exclusive && !r.outdated && !r.placed() && r.Status.Phase == Waiting && !d.view.AwaitsReplacement(r.QualifiedName())
 	})
 	d.roll(started, max(1, d.unavailable), max(0, d.desired-len(d.live)), d.want)
+}
+
+// sharesClaims reports whether old and new pods have claims, and can run side by side all the same.
+func (d *deployment) sharesClaims() bool {
+	next := d.want(d.prefix() + "0")
+	m, err := pod.ParseManifest(d.encode(next))
+	if err != nil || m.Standby() != nil || slices.ContainsFunc(d.live, func(r replica) bool { return r.pod.Standby != nil }) {
+		return false
+	}
+	needs := m.Needs()
+	return len(needs.Volumes) > 0 && len(needs.HostPorts) == 0 &&
+		!slices.ContainsFunc(needs.Volumes, func(name string) bool { return !d.view.Shareable(d.object.Namespace, name) })
 }
 
 func (d *deployment) recreate() {

@@ -77,11 +77,14 @@ func (s *Volumes) CheckLeftBehind(p state.Pod) error {
 
 // CheckSoleWriter fails unless a checkpoint, which freezes only p, would have all its volumes as they were at one moment.
 func (s *Volumes) CheckSoleWriter(p state.Pod) error {
-	if writers := s.Writers(p); len(writers) > 0 {
+	if writers := s.Writers(WithBorrowed(p)); len(writers) > 0 {
 		return fmt.Errorf("pod %s can write one of its volumes too: stop that pod first", writers[0].Name)
 	}
 	if len(p.Borrowed) > 0 {
-		return fmt.Errorf("another pod holds its volume %s: stop that pod first, or make the checkpoint of that one (see drover volume ls)", p.Borrowed[0])
+		v := s.State.View()
+		volume, _ := v.Volume(p.Borrowed[0])
+		holder, _ := v.PodByUID(volume.Pod)
+		return fmt.Errorf("pod %s holds its volume %s, so only a checkpoint of that pod has the files: see drover volume ls", holder.Name, volume.Name)
 	}
 	return nil
 }
