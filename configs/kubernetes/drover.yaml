@@ -325,6 +325,9 @@ rules:
   - {apiGroups: [""], resources: [configmaps, secrets], verbs: [get]}
   - {apiGroups: [""], resources: [resourcequotas], verbs: [list]}
   - {apiGroups: [networking.k8s.io], resources: [networkpolicies], verbs: [list]}
+  # A move that restarts a pod counts against its budget, like an eviction.
+  - {apiGroups: [policy], resources: [poddisruptionbudgets], verbs: [list]}
+  - {apiGroups: [policy], resources: [poddisruptionbudgets/status], verbs: [update]}
   # Events say why a pod doesn't start.
   - {apiGroups: [""], resources: [events], verbs: [list]}
   # Only a move between clusters changes a workload, and only its replicas.
