@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 
 	"github.com/drover-mesh/drover/agent/internal/custody/copies"
 	"github.com/drover-mesh/drover/agent/internal/custody/fencing"
@@ -18,8 +17,8 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/node/events"
 	"github.com/drover-mesh/drover/agent/internal/storage"
-	"github.com/drover-mesh/drover/agent/internal/sys/disk"
 	"github.com/drover-mesh/drover/agent/internal/transfer/paging"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -42,6 +41,8 @@ type Teardown struct {
 	Replicas *replica.Store
 	Router   *routing.Router
 	Events   *events.Log
+
+	volumes task.Locks // held from the decision to remove a volume until it is gone
 }
 
 // Delete removes a pod from this host and then from the mesh.
@@ -96,38 +97,10 @@ func (t *Teardown) removeAll(ctx context.Context, p state.Pod, left bool) error 
 	if err := t.Copies.SetAside(ctx, t.State.View(), p.UID); err != nil {
 		return err
 	}
-	p.Borrowed = slices.Concat(p.Borrowed, t.returned(p))
-	if left && p.Kubernetes == nil { // the files of a kubelet's pod are not ours to keep
-		if err := t.Replicas.Demote(p); err != nil {
-			return err
-		}
-		if p.Manifest != nil { // else the mesh has forgotten the pod
-			t.Cache.Add(t.Driver, p)
-		}
-	} else if err := t.Cache.Remove(p.UID); err != nil {
+	if err := t.removeFiles(p, left); err != nil {
 		return err
-	}
-	if err := t.Driver.RemoveDirs(p); err != nil {
-		return err
-	}
-	if left {
-		for _, name := range p.HeldVolumes() {
-			if err := disk.RemoveVolume(t.Node.VolumeDir(name)); err != nil {
-				return err
-			}
-		}
 	}
 	return errors.Join(t.Flows.Forget(ctx, p), os.RemoveAll(t.restartFile(p.UID)), t.ClearFailure(p.UID), t.removeCheckpointWork(p.UID))
-}
-
-// returned lists the volumes of an old record of a pod that have come back to this node without it, or are on their way.
-func (t *Teardown) returned(p state.Pod) []string {
-	v := t.State.View()
-	return slices.DeleteFunc(slices.Clone(p.HeldVolumes()), func(name string) bool {
-		volume, _ := v.Volume(name)
-		arrives := slices.ContainsFunc(v.ColdMoves(), func(g state.ColdMove) bool { return g.Spare() == t.Node.Name && slices.Contains(g.Volumes, name) })
-		return volume.Pod == p.UID || volume.Node != t.Node.Name && !arrives
-	})
 }
 
 // removeCheckpointWork removes the work directories that checkpoints and restores of a removed pod have left.

@@ -19,6 +19,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/internal/agenttest"
 	"github.com/drover-mesh/drover/agent/internal/agenttest/nodetest"
+	"github.com/drover-mesh/drover/agent/internal/custody/teardown"
 	"github.com/drover-mesh/drover/agent/internal/driver/fileid"
 	"github.com/drover-mesh/drover/agent/internal/driver/host"
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
@@ -55,7 +56,7 @@ func newPair(t *testing.T) *pair {
 		n := nodetest.New(t, name)
 		return &Mover{
 			Node: n.Node, Driver: n.Driver, Files: &filesync.Syncer{Finder: new(fileid.Finder), Driver: n.Driver, Quota: n.Quota},
-			Quota: n.Quota, Proposer: &cluster.Proposer{State: p, Log: n.Log}, Log: n.Log,
+			Teardown: &teardown.Teardown{Node: n.Node}, Quota: n.Quota, Proposer: &cluster.Proposer{State: p, Log: n.Log}, Log: n.Log,
 		}
 	}
 	p.ams, p.fra = mover("ams"), mover("fra")

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
-	"github.com/drover-mesh/drover/agent/internal/sys/disk"
 	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 )
@@ -140,10 +139,5 @@ func (m *Mover) removeCopy(ctx context.Context, g state.ColdMove) error {
 			return err
 		}
 	}
-	for _, name := range g.Volumes {
-		if err := disk.RemoveVolume(m.Node.VolumeDir(name)); err != nil {
-			return err
-		}
-	}
-	return nil
+	return m.Teardown.RemoveVolumes(g.Volumes)
 }

@@ -123,7 +123,7 @@ func (su *Supervisor) create(ctx context.Context, p state.Pod) error {
 	if err != nil {
 		return err
 	}
-	defer su.volumes.lock(p.Needs.Volumes)()
+	defer su.volumes.Lock(p.Needs.Volumes...)()
 	if err := su.checkVolumes(p.UID, p.Needs.Volumes); err != nil {
 		return err
 	}

@@ -51,7 +51,7 @@ type Supervisor struct {
 	inputsChecks atomic.Pointer[map[string]inputsCheck] // by UID
 	awaited      sync.Map                               // the UIDs of reserveStart
 	allowances   sync.Map                               // of allowExcess, by UID
-	volumes      volumeLocks
+	volumes      task.Locks                             // held while a pod prepares a volume, which may mean replacing its directory by an image
 }
 
 var _ driver.Supervisor = (*Supervisor)(nil)

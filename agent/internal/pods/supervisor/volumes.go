@@ -3,39 +3,12 @@ package supervisor
 import (
 	"fmt"
 	"slices"
-	"sync"
 
 	"github.com/drover-mesh/drover/state"
 )
 
-// volumeLocks lets one pod at a time prepare a named volume, which may mean replacing its directory by an image.
-type volumeLocks struct {
-	held sync.Map // by name, a channel that is closed at the unlock
-}
-
-// lock needs sorted names.
-func (l *volumeLocks) lock(names []string) (unlock func()) {
-	released := make(chan struct{})
-	for _, name := range names {
-		for {
-			other, taken := l.held.LoadOrStore(name, released)
-			if !taken {
-				break
-			}
-			if done, ok := other.(chan struct{}); ok {
-				<-done
-			}
-		}
-	}
-	return func() {
-		for _, name := range names {
-			l.held.Delete(name)
-		}
-		close(released)
-	}
-}
-
-// checkVolumes fails while another pod is being restored, which replaces the directories of its volumes.
+// checkVolumes fails while another pod is being restored, which replaces the directories of its volumes. That includes a
+// pod that was stopped after a failed restore: its volumes may be half unpacked.
 func (su *Supervisor) checkVolumes(uid string, names []string) error {
 	for _, name := range names {
 		for _, user := range su.otherUsers(uid, name) {
