@@ -161,9 +161,12 @@ func (cp *Checkpointer) dumpFrozen(ctx context.Context, p state.Pod, dump migrat
 	if err := cp.Freezer.Freeze(ctx, p); err != nil {
 		return err
 	}
-	blockEgress := cutover.ShutEgress
-	if p.CommitsOutput() { // its output is held anyway, and clients that are just connecting must not be lost
-		blockEgress = func() error { return cp.Router.Turn(p.UID) }
+	blockEgress := func() error {
+		defer cp.Reach(ctx, "checkpoint.seized")
+		if p.CommitsOutput() { // its output is held anyway, and clients that are just connecting must not be lost
+			return cp.Router.Turn(p.UID)
+		}
+		return cutover.ShutEgress()
 	}
 	if memory == nil {
 		return dump.Run(ctx, blockEgress, final)

@@ -33,6 +33,7 @@ const (
 type podDriver interface {
 	driver.Inventory
 	driver.Freezer
+	KillFenced(uid string) error
 }
 
 // Recovery brings the pods of this node back after a reboot, an agent restart or a failover.

@@ -48,7 +48,13 @@ func (sc *StaleCopies) sweep(ctx context.Context, arriving func(uid string) bool
 	errs := []error{err}
 	for _, pod := range candidates {
 		last := sc.mayBeLastCopy(ctx, pod)
-		if arriving(pod.UID) || !sc.Owner.TryLock(pod.UID) {
+		if arriving(pod.UID) {
+			continue
+		}
+		if !sc.Owner.TryLock(pod.UID) {
+			if !last {
+				errs = append(errs, sc.interrupt(ctx, pod.UID))
+			}
 			continue
 		}
 		// Read the state again: it may have changed before the pod was locked.
@@ -60,6 +66,22 @@ func (sc *StaleCopies) sweep(ctx context.Context, arriving func(uid string) bool
 		sc.Owner.Unlock(pod.UID)
 	}
 	return errors.Join(errs...)
+}
+
+// interrupt kills a locked pod that has failed over from here. If the fence has frozen it during a dump, CRIU waits for it for ever,
+// and the lock is never released.
+func (sc *StaleCopies) interrupt(ctx context.Context, uid string) error {
+	v := sc.State.View()
+	now, _ := v.PodByUID(uid)
+	failedOver := ownership.StartsOver(now) && now.Origin.From == sc.Node.Name ||
+		slices.ContainsFunc(sc.Copies.Left(v), func(c state.Copy) bool { return c.UID == uid })
+	if !failedOver || hasDuty(v, sc.Node.Name, uid) {
+		return nil
+	}
+	if err := sc.Router.RemovePod(ctx, uid); err != nil { // first, or its connections would be reset
+		return err
+	}
+	return sc.Driver.KillFenced(uid)
 }
 
 // mayBeLastCopy reports whether a removal could discard a pod's only files. That is so while the pod is failing over to its
