@@ -11,6 +11,7 @@ import (
 // indexes are derived from the records, so snapshots leave them out. Only the functions in this file and in address_reuse.go
 // write to them, or to the tables of pods, migrations, volumes and objects.
 type indexes struct {
+	manifestBytes int // see [View.Size]
 	podByUID      table.Map[string, string]
 	podByAddr     table.Map[uint32, string] // see addrKey and retireAddress
 	podsByPort    nameIndex                 // by [HostPort.String]
@@ -56,6 +57,7 @@ func (m *Machine) putPod(pod Pod) {
 	t := &m.t
 	old, existed := table.Get(t.pods, pod.Name)
 	table.Put(&t.pods, pod.Name, pod)
+	t.manifestBytes += pod.size() - old.size()
 	t.indexCopies(pod.Name, old, pod)
 	if pod.Stopped || pod.Deleting && t.level < LevelWorkloads {
 		m.setReady(pod.UID, false)
@@ -110,6 +112,7 @@ func (t *tables) indexMeta(pod Pod) {
 // dropPod removes a pod, given as it is stored.
 func (m *Machine) dropPod(pod Pod) {
 	t := &m.t
+	t.manifestBytes -= table.At(t.pods, pod.Name).size()
 	table.Remove(&t.pods, pod.Name)
 	t.indexCopies(pod.Name, pod, Pod{})
 	m.setReady(pod.UID, false)
@@ -188,6 +191,7 @@ func (m *Machine) putObject(o Object) {
 	id := o.Key().id()
 	old, existed := table.Get(m.t.objects, id)
 	table.Put(&m.t.objects, id, o)
+	m.t.manifestBytes += o.size() - old.size()
 	if !existed {
 		m.t.objectsByKind.add(string(o.Kind), id)
 	}
@@ -202,6 +206,7 @@ func (m *Machine) putObject(o Object) {
 // dropObject removes an object, given as it is stored.
 func (m *Machine) dropObject(o Object) {
 	id := o.Key().id()
+	m.t.manifestBytes -= table.At(m.t.objects, id).size()
 	table.Remove(&m.t.objects, id)
 	m.dropService(o.Key())
 	m.t.objectsByKind.remove(string(o.Kind), id)

@@ -92,16 +92,18 @@ type gated interface {
 	requires() (level FeatureLevel, feature string)
 }
 
-// Gate refuses a command that some member could not decode, and that therefore must not enter the log. servers are the members of
-// the Raft configuration: they receive the log even before they have registered.
+// Gate refuses a command that must not enter the log, because some member could not decode it, or the state has no room for it.
+// servers are the members of the Raft configuration: they receive the log even before they have registered.
 func (v View) Gate(c Command, servers ...string) Result {
 	switch c := c.(type) {
 	case RaiseFeatureLevel:
 		return c.check(v, servers)
 	case gated:
-		return v.Require(c.requires())
+		if r := v.Require(c.requires()); !r.OK {
+			return r
+		}
 	}
-	return Result{OK: true}
+	return v.checkSize(c)
 }
 
 // Require refuses a feature unless the mesh is at the level that it needs, and says what to upgrade.
