@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"net/http"
 	"net/url"
@@ -91,12 +92,13 @@ func (c *client) post(ctx context.Context, data *tracepb.TracesData) error {
 	status := fmt.Sprintf("HTTP status %d %s", response.StatusCode, http.StatusText(response.StatusCode))
 	switch response.StatusCode {
 	case http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
-		return errors.New(status)
+		return throttledError{errors.New(status), retryAfter(response.Header.Get("Retry-After"))}
 	}
 	if response.StatusCode/100 != 2 {
 		return fmt.Errorf("%w: %s", errRejected, status)
 	}
-	return nil
+	body, _ = io.ReadAll(io.LimitReader(response.Body, maxResponse)) // the spans have arrived, and must not be sent again
+	return partialSuccess(body)
 }
 
 func (c *client) call(ctx context.Context, data *tracepb.TracesData) error {
@@ -107,13 +109,18 @@ func (c *client) call(ctx context.Context, data *tracepb.TracesData) error {
 	method := url.URL{Scheme: c.settings.endpoint.Scheme, Host: c.settings.endpoint.Host, Path: "/opentelemetry.proto.collector.trace.v1.TraceService/Export"}
 	request := connect.NewRequest(data)
 	maps.Copy(request.Header(), c.header)
-	_, err := connect.NewClient[tracepb.TracesData, emptypb.Empty](c.http, method.String(), options...).CallUnary(ctx, request)
+	response, err := connect.NewClient[tracepb.TracesData, emptypb.Empty](c.http, method.String(), options...).CallUnary(ctx, request)
 	if err == nil {
-		return nil
+		return partialSuccess(response.Msg.ProtoReflect().GetUnknown())
 	}
+	wait, recoverable := retryInfo(err)
 	switch connect.CodeOf(err) {
 	case connect.CodeCanceled, connect.CodeDeadlineExceeded, connect.CodeAborted, connect.CodeOutOfRange, connect.CodeUnavailable, connect.CodeDataLoss:
-		return err
+		return throttledError{err, wait}
+	case connect.CodeResourceExhausted:
+		if recoverable {
+			return throttledError{err, wait}
+		}
 	}
 	return fmt.Errorf("%w: %w", errRejected, err)
 }

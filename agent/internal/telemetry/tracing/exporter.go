@@ -32,6 +32,8 @@ type exporter struct {
 	log       *slog.Logger
 	queue     chan *recording
 	dropped   atomic.Int64 // moves, since that was last logged
+	lostSpans int          // of those moves, the ones that were sent in vain
+	notBefore time.Time    // as the collector has asked
 	failing   bool         // the previous request failed
 
 	stop  context.CancelFunc // ends the waits for a move and for a retry
@@ -84,22 +86,33 @@ func (e *exporter) run(open, requests context.Context) {
 	}
 }
 
-// send reports whether the collector has accepted the spans. It logs once when requests start to fail, and once when that ends.
+// send reports whether the collector has accepted all spans. It logs once when requests start to fail, and once when that ends.
 func (e *exporter) send(open, requests context.Context, spans []sdk.ReadOnlySpan) bool {
 	for wait := firstRetry; ; wait *= 2 {
+		if pause := time.Until(e.notBefore); pause > 0 && !task.Sleep(open, pause) {
+			return false
+		}
 		err := e.otlp.ExportSpans(requests, spans)
 		if err == nil {
 			if dropped := e.dropped.Swap(0); e.failing || dropped > 0 {
-				e.log.Info("the collector accepts traces again", "dropped_moves", dropped)
+				e.log.Info("the collector accepts traces again", "dropped_moves", dropped, "dropped_spans", e.lostSpans)
 			}
-			e.failing = false
+			e.failing, e.lostSpans = false, 0
 			return true
 		}
 		if !e.failing {
 			e.log.Warn("could not send traces; moves are not affected, but their traces may be lost", "err", err)
 		}
 		e.failing = true
+		if throttled, ok := errors.AsType[throttledError](err); ok {
+			e.notBefore = time.Now().Add(min(throttled.wait, maxThrottle))
+		}
 		if errors.Is(err, errRejected) || wait > lastRetry || !task.Sleep(open, wait) {
+			lost := uint64(len(spans))
+			if partial, ok := errors.AsType[partialError](err); ok {
+				lost = min(lost, partial.rejected)
+			}
+			e.lostSpans += int(lost)
 			return false
 		}
 	}

@@ -82,6 +82,6 @@ func TestAnOutageIsRetriedAndLoggedOnce(t *testing.T) {
 		time.Sleep(time.Hour)
 		require.Equal(t, 10, collector.next(nil))
 		require.NoError(t, tracer.Close())
-		require.Regexp(t, `^.*WARN.*could not send traces.*connection refused"\n.*accepts traces again" dropped_moves=2\n$`, log.String())
+		require.Regexp(t, `^.*WARN.*could not send traces.*connection refused"\n.*accepts traces again" dropped_moves=2 dropped_spans=2\n$`, log.String())
 	})
 }
