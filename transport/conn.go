@@ -74,6 +74,7 @@ func (c *Conn) Read(p []byte) (int, error) {
 	}
 	n, err := c.receive(p)
 	c.session.payloadReceived.Add(int64(n))
+	c.session.carried(c.kind, n)
 	return n, err
 }
 
@@ -130,6 +131,7 @@ func (c *Conn) Write(p []byte) (n int, err error) {
 	defer c.writeMu.Unlock()
 	n, err = c.send(p, c.closing)
 	c.session.payloadSent.Add(int64(n))
+	c.session.carried(c.kind, n)
 	return n, err
 }
 

@@ -94,6 +94,9 @@ func (t *Transport) open(ctx context.Context, node string, o opening) (*Conn, er
 	bounded, cancel := context.WithTimeoutCause(ctx, dialTimeout, fmt.Errorf("no answer within %v", dialTimeout))
 	defer cancel()
 	conn, err := t.dial(bounded, node, o)
+	if err != nil && !answered(err) && !errors.Is(ctx.Err(), context.Canceled) && t.config.Unreachable != nil {
+		t.config.Unreachable(node)
+	}
 	switch {
 	case err == nil:
 		return conn, nil
@@ -127,7 +130,7 @@ func (t *Transport) tryDial(ctx context.Context, node string, o opening) (conn *
 		return nil, known, err
 	}
 	conn, err = s.open(ctx, o)
-	if err == nil && !s.heardWithin(trustFor) {
+	if err == nil && (conn.Large() || !s.heardWithin(trustFor)) {
 		if err = conn.awaitGreeting(ctx); err != nil {
 			conn.Reset(codeClosed)
 		}

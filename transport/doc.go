@@ -15,7 +15,8 @@
 // when it queues the stream for a listener, or resets the stream with one of the codes in kind.go. The rest of the stream
 // belongs to the kind's own protocol, which mostly uses frames of package wire. A wide stream cuts this data into numbered
 // segments in both directions, see spread.go. Each end of a connection sends a heartbeat every second: a datagram of 16 bytes,
-// all zero, except that a first byte of 1 asks the peer to send redundantly.
+// all zero, except that a first byte of 1 asks the peer to send redundantly. The data of a Follow stream replaces heartbeats. The
+// top bit of a kind makes any stream wide, see [Transport.DialLarge].
 //
 // A TCP connection uses the same port number, TLS and ALPN, and carries only flows of wide streams that are open on QUIC, one after
 // the other: the 8 shared bytes, segments, and an empty segment. The accepting side responds to each with 0x06 when it has read it,

@@ -31,10 +31,10 @@ func (k Kind) valid() bool { return k >= Raft && k <= Wide }
 // bulk reports whether streams of this kind are paced and use bulk connections.
 func (k Kind) bulk() bool { return k == Bulk || k.wide() || k == flow || k == padding }
 
-func (k Kind) wide() bool { return k == Wide || k == widePadding }
+func (k Kind) wide() bool { return k == Wide || k == widePadding || k&large != 0 }
 
 func (k Kind) String() string {
-	switch k {
+	switch k &^ large {
 	case Raft:
 		return "raft"
 	case API:

@@ -52,9 +52,13 @@ type period struct{ until atomic.Pointer[time.Time] }
 
 func (p *period) set(d time.Duration) { p.until.Store(new(time.Now().Add(d))) }
 
-func (p *period) active() bool {
-	until := p.until.Load()
-	return until != nil && time.Now().Before(*until)
+func (p *period) active() bool { return p.left() > 0 }
+
+func (p *period) left() time.Duration {
+	if until := p.until.Load(); until != nil {
+		return time.Until(*until)
+	}
+	return 0
 }
 
 // lossDetector tells a lossy path from one whose queue this connection has filled.

@@ -51,6 +51,7 @@ type session struct {
 	warmRate        atomic.Uint64             // bytes per second, as measured by Warm
 	warmWindow      atomic.Uint64             // the congestion window, in bytes, that filled the path when Warm was done; 0: never
 	warmed          atomic.Pointer[time.Time] // when the peer last warmed the connection; nil: never
+	busy            period                    // stream data stands in for heartbeats
 	lastHeard       atomic.Pointer[time.Time] // when a packet last arrived, up to a heartbeat late; nil: never
 }
 
@@ -105,7 +106,20 @@ func (s *session) beat() {
 			s.retired.Store(true)
 			s.unused.Store(0)
 		}
+		if left := s.busy.left(); left > 0 && !s.path.copying.active() {
+			tick.Reset(left)
+			continue
+		}
+		tick.Reset(heartbeat)
 		s.sendHeartbeat()
+	}
+}
+
+// carried postpones the next heartbeat of a connection that has just read or written as much on a follower's stream. Those streams
+// have beats of their own, and are all that an idle plain node has open.
+func (s *session) carried(kind Kind, bytes int) {
+	if kind == Follow && bytes >= headerSize {
+		s.busy.set(heartbeat)
 	}
 }
 
@@ -157,13 +171,13 @@ func (s *session) acceptStream(stream *quic.Stream) {
 		s.swallowWide(stream, id)
 		return
 	}
-	l := s.transport.listening(Kind(header[0]))
+	l := s.transport.listening(Kind(header[0]) &^ large)
 	if admit := s.transport.config.Admit; l == nil || admit != nil && admit(s.peer, l.kind) != nil {
 		refuse(codeUnknownKind)
 		return
 	}
 	c := accept(s, stream, Kind(header[0]))
-	if c.kind == Wide {
+	if c.kind.wide() {
 		s.transport.wide.begin(c, id)
 	}
 	// A peer that has written everything and closed the stream no longer reads the response. Its stream is still served.

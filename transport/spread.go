@@ -71,7 +71,11 @@ func newSpread(main *Conn, id flowID) *spread {
 		main:            main, id: id, deadline: newDeadline(), over: make(chan struct{}), onTCP: make(chan struct{}),
 		free: make(chan []byte, 2*maxFlows), full: make(chan []byte, 2*maxFlows),
 	}
-	for range cap(s.free) {
+	buffers := cap(s.free)
+	if main.Large() {
+		buffers = largeBuffers
+	}
+	for range buffers {
 		s.free <- nil
 	}
 	s.joining, s.enough = context.WithCancel(main.session.transport.ctx)
@@ -219,7 +223,7 @@ func (s *spread) widen() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n := 1 + len(s.flows)
-	if s.joins > 0 || s.failure != nil || s.sent < wideFrom || n >= maxFlows || s.leavesQUIC() {
+	if s.joins > 0 || s.failure != nil || s.sent < wideFrom || n >= maxFlows || s.leavesQUIC() || s.main.Large() {
 		return
 	}
 	t := s.main.session.transport

@@ -25,7 +25,12 @@ func (s *session) prefersTCP() bool {
 // considerTCP moves the stream to TCP if that suits its path. QUIC carries it until a connection is there. s.writing is held.
 func (s *spread) considerTCP() {
 	session := s.main.session
-	if s.sent < tcpFrom || s.wantsTCP.Load() || !session.prefersTCP() {
+	if s.sent < tcpFrom || s.wantsTCP.Load() {
+		return
+	}
+	if s.main.Large() && !session.path.tcp.blocked.active() {
+		defer s.awaitTCP()
+	} else if !session.prefersTCP() {
 		return
 	}
 	s.wantsTCP.Store(true)

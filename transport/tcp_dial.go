@@ -111,7 +111,10 @@ func (s *session) tcpFailed(err error) {
 	if s.conn.Context().Err() != nil || !s.heardWithin(3*heartbeat) {
 		return
 	}
-	s.path.tcp.blocked.set(tcpRetry)
+	missed := s.prefersTCP()
+	if s.path.tcp.blocked.set(tcpRetry); !missed {
+		return
+	}
 	s.path.tcp.warning.Do(func() {
 		s.transport.config.Log.Warn("the link to a node loses packets and TCP is not available, so transfers are slow",
 			"peer", s.peer, "err", err, "hint", fmt.Sprintf("open TCP port %d, and upgrade drover there", s.remote().Port()))

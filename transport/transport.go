@@ -72,6 +72,8 @@ type Config struct {
 	Registered func(node string) netip.AddrPort
 	// Admit returns an error if a node may not open a kind of stream.
 	Admit func(node string, k Kind) error
+	// Unreachable is told of each dial that a node has not answered. It must not block.
+	Unreachable func(node string)
 }
 
 // Transport is a node's end of all its connections. Its methods may be called concurrently.
