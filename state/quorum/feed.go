@@ -2,16 +2,22 @@ package quorum
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net"
 	"os"
+	"reflect"
+	"slices"
 	"time"
 )
 
 // snapshotsAtOnce limits concurrent snapshot transfers. Each needs as much memory as the encoded state.
 const snapshotsAtOnce = 4
+
+// snapshotRatio is about how much smaller than [state.View.Size] a compressed snapshot is.
+const snapshotRatio = 4
 
 // feed streams the state to followers: a snapshot if they need one, and then each command as it is applied. All followers read
 // the machine's one tail, so a slow one holds at most a batch in memory. If it falls off the tail, it gets a snapshot.
@@ -38,7 +44,7 @@ func (f *feed) run() {
 // serve feeds one follower until it disconnects or is too slow.
 func (f *feed) serve(c net.Conn) {
 	defer c.Close()
-	conn := deadlineConn{c, f.timing.rpc, f.timing.stall()}
+	conn := deadlineConn{c, f.timing.stall(), f.timing.stall()}
 	var h hello
 	if err := readMessage(conn, frameHello, &h); err != nil {
 		f.log.Debug("could not read a follower's hello", "from", c.RemoteAddr(), "error", err)
@@ -55,8 +61,17 @@ func (f *feed) serve(c net.Conn) {
 	}) {
 		return
 	}
-	t := feedSession{feed: f, w: bufio.NewWriterSize(conn, maxPart), at: h.At, deflate: h.Deflate}
+	if h.Large {
+		conn.write = f.timing.patience()
+	}
+	t := &feedSession{feed: f, conn: conn, at: h.At, hello: h}
+	t.w = bufio.NewWriterSize(t, maxPart)
 	switch err := t.run(ctx); {
+	case errors.Is(err, errSwitch):
+		select { // the follower closes the stream, once it has read all of it
+		case <-ctx.Done():
+		case <-time.After(f.timing.patience()):
+		}
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		f.log.Warn("dropped a follower that is too slow", "follower", h.Node)
 	case err != nil && ctx.Err() == nil:
@@ -67,11 +82,13 @@ func (f *feed) serve(c net.Conn) {
 // A feedSession is the stream to one follower.
 type feedSession struct {
 	*feed
-	w       *bufio.Writer
-	at      position // the follower's position
-	deflate bool     // the follower accepts compressed snapshots
-	leader  string   // as last sent
-	beat    *time.Ticker
+	conn     net.Conn
+	w        *bufio.Writer
+	at       position // the follower's position
+	hello    hello
+	info     serverInfo // as last sent, without its index
+	informed bool
+	beat     *time.Ticker
 }
 
 // run sends server info and everything that the follower lacks, until ctx ends.
@@ -87,10 +104,19 @@ func (t *feedSession) run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		if more && t.hello.Large { // the index tells the follower that it is still behind
+			t.informed = false
+			if err := t.sendInfo(); err != nil {
+				return err
+			}
+		}
 		if more {
 			continue
 		}
-		if t.raftNode.leader() != t.leader {
+		if t.hello.Large && (!t.ahead() || !t.leads()) {
+			return t.switchStream()
+		}
+		if t.raftNode.leader() != t.info.Leader {
 			err = t.sendInfo()
 		}
 		if err = errors.Join(err, t.w.Flush()); err != nil {
@@ -120,20 +146,54 @@ func (t *feedSession) advance(ctx context.Context) (more bool, err error) {
 	if err != nil {
 		return true, t.snapshot(ctx, errors.Is(err, errDiverged))
 	}
+	size := 0
+	for _, e := range entries {
+		size += len(e.data)
+	}
+	if t.tooLarge(size) {
+		return false, t.switchStream()
+	}
 	for _, e := range entries {
 		if err := writeEntry(t.w, e); err != nil {
 			return false, err
 		}
 		t.at = e.at
 	}
-	return len(entries) == batch, nil
+	return len(entries) == batch || size >= largeBatch, nil
 }
 
-// sendInfo sends this server's view of the mesh.
+// Write pins the tail while a large stream advances. Its follower would otherwise need one snapshot after another.
+func (t *feedSession) Write(b []byte) (n int, err error) {
+	for part := range slices.Chunk(b, maxPart) {
+		if t.hello.Large {
+			t.machine.pin("feed of "+t.hello.Node, pin{t.at.Index, time.Now().Add(t.timing.stall())})
+		}
+		wrote, err := t.conn.Write(part)
+		if n += wrote; err != nil {
+			return n, err
+		}
+	}
+	return n, nil
+}
+
+func (t *feedSession) tooLarge(size int) bool {
+	return size >= largeBatch && t.hello.Frugal && !t.hello.Large
+}
+
+// switchStream has the follower continue on a large stream, or leave one.
+func (t *feedSession) switchStream() error {
+	return cmp.Or(writeFrame(t.w, frameSwitch), t.w.Flush(), errSwitch)
+}
+
+// sendInfo sends this server's view of the mesh, or only a beat if the follower has that.
 func (t *feedSession) sendInfo() error {
 	m := t.members()
 	n := serverInfo{Mesh: t.machine.view().MeshID(), Era: t.generation, Leader: t.raftNode.leader(), Term: t.raft.CurrentTerm(), Voters: m.voters, Joining: m.joining}
-	t.leader = n.Leader
+	if t.hello.Frugal && t.informed && reflect.DeepEqual(n, t.info) {
+		return errors.Join(writeFrame(t.w, frameBeat, make([]byte, beatPadding)), t.w.Flush())
+	}
+	t.info, t.informed = n, true
+	n.Index = t.machine.view().Index()
 	return errors.Join(writeMessage(t.w, frameInfo, n), t.w.Flush())
 }
 
@@ -141,6 +201,9 @@ func (t *feedSession) sendInfo() error {
 func (t *feedSession) snapshot(ctx context.Context, replaced bool) error {
 	if replaced && t.raftNode.leader() == "" {
 		return errors.New("the follower has a different history, and there is no leader to decide which is right")
+	}
+	if t.tooLarge(t.machine.view().Size() / snapshotRatio) {
+		return t.switchStream()
 	}
 	for waiting := true; waiting; {
 		select {
@@ -156,16 +219,17 @@ func (t *feedSession) snapshot(ctx context.Context, replaced bool) error {
 		}
 	}
 	v := t.machine.view()
-	if err := errors.Join(writeSnapshot(t.w, v, replaced, t.deflate), t.w.Flush()); err != nil {
+	t.at = positionOf(v)
+	if err := errors.Join(writeSnapshot(t.w, v, replaced, t.hello.Deflate), t.w.Flush()); err != nil {
 		return fmt.Errorf("sending a snapshot: %w", err)
 	}
-	t.at = positionOf(v)
 	return nil
 }
 
 // replaced reports whether the follower is certainly ahead of the mesh, which means that its history was discarded by a recovery.
 // Only the leader can tell.
 func (t *feedSession) replaced(ctx context.Context) bool {
-	ahead := func() bool { return t.at.Index > t.machine.view().Index() }
-	return ahead() && t.leads() && t.barrier(ctx) == nil && ahead()
+	return t.ahead() && t.leads() && t.barrier(ctx) == nil && t.ahead()
 }
+
+func (t *feedSession) ahead() bool { return t.at.Index > t.machine.view().Index() }

@@ -25,7 +25,8 @@ type follower struct {
 	machine   *machine
 	queried   time.Time
 	suspected chan struct{} // signals that the current server may be unreachable
-	arriving  atomic.Bool   // a snapshot is being received
+	newLeader notifier
+	arriving  atomic.Bool // a snapshot is being received
 
 	mu      sync.Mutex
 	from    string // the current server
@@ -40,9 +41,19 @@ func newFollower(q *Quorum, m *machine) *follower {
 
 // session is a connection to the server that is followed.
 type session struct {
-	node string
-	conn net.Conn
-	r    *bufio.Reader
+	node  string
+	conn  net.Conn
+	r     *bufio.Reader
+	large bool
+	heard func() // called for all data after the handshake
+}
+
+func (s *session) Read(b []byte) (int, error) {
+	n, err := s.conn.Read(b)
+	if n > 0 && s.heard != nil {
+		s.heard()
+	}
+	return n, err
 }
 
 func (s *session) close() { _ = s.conn.Close() }
@@ -59,7 +70,9 @@ func (f *follower) run(ctx context.Context) {
 			f.log.Info("following a server", "server", s.node)
 			begun := time.Now()
 			f.follows(s.node)
-			s = f.follow(ctx, s)
+			for node := s.node; s != nil && s.node == node; {
+				s = f.follow(ctx, s)
+			}
 			f.follows("")
 			if time.Since(begun) > f.cfg.timing.silence() {
 				wait = f.cfg.timing.retry
@@ -100,7 +113,7 @@ func (f *follower) connect(ctx context.Context) *session {
 func (f *follower) dialAny(ctx context.Context, servers []string, led bool) (*session, bool) {
 	var routes []func(context.Context) (*session, error)
 	for _, node := range servers {
-		routes = append(routes, func(ctx context.Context) (*session, error) { return f.dial(ctx, node, led) })
+		routes = append(routes, func(ctx context.Context) (*session, error) { return f.dial(ctx, node, led, false) })
 	}
 	s, ok, errs := hedge(ctx, &f.tasks, f.cfg.timing.hedge, routes, (*session).close)
 	if !ok && len(errs) > 0 {
@@ -110,18 +123,23 @@ func (f *follower) dialAny(ctx context.Context, servers []string, led bool) (*se
 }
 
 // dial connects to a server. If led is set, the server must know a leader.
-func (f *follower) dial(ctx context.Context, node string, led bool) (*session, error) {
+func (f *follower) dial(ctx context.Context, node string, led, large bool) (*session, error) {
 	if err := f.checkServer(node); err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, f.cfg.timing.rpc)
+	dial, timeout, silence := f.cfg.Dial, f.cfg.timing.rpc, f.cfg.timing.silence()
+	if large {
+		dial, timeout, silence = f.cfg.DialLarge, f.cfg.timing.stall(), f.cfg.timing.patience()
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	c, err := f.cfg.Dial(ctx, node, Follow)
+	c, err := dial(ctx, node, Follow)
 	if err != nil {
 		return nil, fmt.Errorf("following %s: %w", node, err)
 	}
 	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
-	s, err := f.handshake(c, node, led)
+	s := &session{node: node, conn: deadlineConn{c, silence, timeout}, large: large}
+	err = f.handshake(s, led)
 	if !stop() && err == nil {
 		err = ctx.Err()
 	}
@@ -132,31 +150,34 @@ func (f *follower) dial(ctx context.Context, node string, led bool) (*session, e
 	return s, nil
 }
 
-func (f *follower) handshake(c net.Conn, node string, led bool) (*session, error) {
-	t := f.cfg.timing
-	s := &session{node: node, conn: c, r: bufio.NewReaderSize(deadlineConn{c, t.silence(), t.rpc}, maxPart)}
-	if err := writeMessage(deadlineConn{c, t.silence(), t.rpc}, frameHello, hello{f.cfg.Node, positionOf(f.machine.view()), true}); err != nil {
-		return nil, err
+func (f *follower) handshake(s *session, led bool) error {
+	s.r = bufio.NewReaderSize(s, maxPart)
+	h := hello{Node: f.cfg.Node, At: positionOf(f.machine.view()), Deflate: true, Frugal: true, Large: s.large}
+	if err := writeMessage(s.conn, frameHello, h); err != nil {
+		return err
 	}
 	var n serverInfo
 	if err := readMessage(s.r, frameInfo, &n); err != nil {
-		return nil, err
+		return err
 	}
 	if led && n.Leader == "" {
-		return nil, errors.New("it knows no leader")
+		return errors.New("it knows no leader")
 	}
-	return s, f.observe(n)
+	s.heard = f.hear
+	return f.observe(n)
 }
 
-// follow applies a server's stream until it breaks, or until a better server is found. It returns that server's session.
+// follow applies a server's stream until it ends, or until a better server is found. It returns the next session, if it has one.
 func (f *follower) follow(ctx context.Context, s *session) *session {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
 	defer context.AfterFunc(ctx, s.close)()
+	seeking, stop := context.WithCancel(ctx)
 	better := make(chan *session, 1)
-	if !f.tasks.spawn(func() {
+	if s.large { // another server would start again
+		defer f.receiving.begin()()
+		close(better)
+	} else if !f.tasks.spawn(func() {
 		defer close(better)
-		if b := f.seek(ctx, s.node); b != nil {
+		if b := f.seek(seeking, s.node); b != nil {
 			better <- b
 			s.close()
 		}
@@ -165,11 +186,15 @@ func (f *follower) follow(ctx context.Context, s *session) *session {
 	}
 	err := f.receive(s)
 	s.close()
-	if ctx.Err() == nil {
+	stop()
+	next := <-better
+	if next == nil && errors.Is(err, errSwitch) {
+		next, err = f.dial(ctx, s.node, false, !s.large)
+	}
+	if err != nil && ctx.Err() == nil {
 		f.log.Info("stopped following a server", "server", s.node, "cause", err)
 	}
-	cancel()
-	return <-better
+	return next
 }
 
 // suspect starts the search for another server at once, because the current one is overdue.
@@ -186,11 +211,16 @@ func (f *follower) seek(ctx context.Context, node string) *session {
 	case <-f.suspected: // that was about the previous server
 	default:
 	}
-	wait := f.cfg.timing.beat()
+	wait, newLeader := f.cfg.timing.seek(), f.newLeader.watch(ctx)
 	for {
 		var targets []string
+		var due <-chan time.Time
+		if f.leader() != node {
+			due = time.After(wait)
+		}
 		select {
-		case <-time.After(wait):
+		case <-newLeader:
+		case <-due:
 			targets = f.better(node)
 		case <-f.suspected:
 			targets = f.others(node)
@@ -200,7 +230,7 @@ func (f *follower) seek(ctx context.Context, node string) *session {
 		// Another server would restart the snapshot, and no server info arrives during one. A stalled snapshot ends the session
 		// anyway.
 		if len(targets) == 0 || f.arriving.Load() {
-			wait = f.cfg.timing.beat()
+			wait = f.cfg.timing.seek()
 			continue
 		}
 		if s, ok := f.dialAny(ctx, targets, true); ok {
@@ -225,6 +255,12 @@ func (f *follower) better(node string) []string {
 // others returns all servers except node.
 func (f *follower) others(node string) []string {
 	return slices.DeleteFunc(f.servers(), func(s string) bool { return s == node })
+}
+
+func (f *follower) hear() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.heard = time.Now()
 }
 
 // follows records the current server.

@@ -74,7 +74,7 @@ func (q *Quorum) forward(ctx context.Context, node string, r request) (answer, e
 	if err != nil {
 		return answer{}, fmt.Errorf("encoding a request: %w", notProposed(err))
 	}
-	reply, err := q.cfg.Forward(ctx, node, data)
+	reply, err := q.cfg.forward(ctx, node, r, data)
 	if err != nil {
 		return answer{}, fmt.Errorf("forwarding to %s: %w", node, err)
 	}
@@ -91,6 +91,16 @@ func (q *Quorum) forward(ctx context.Context, node string, r request) (answer, e
 		return answer{}, fmt.Errorf("%s answered without a result", node)
 	}
 	return a, nil
+}
+
+func (c Config) forward(ctx context.Context, node string, r request, encoded []byte) ([]byte, error) {
+	switch {
+	case r.large() && c.ForwardLarge != nil:
+		return c.ForwardLarge(ctx, node, encoded)
+	case (r.Renew != nil || r.Confirm) && c.ForwardLease != nil:
+		return c.ForwardLease(ctx, node, encoded)
+	}
+	return c.Forward(ctx, node, encoded)
 }
 
 // HandleForward is the receiving side of Config.Forward. The caller must have authenticated the sending node. An error means that
@@ -148,7 +158,7 @@ func (q *Quorum) handle(ctx context.Context, peer string, r request) (answer, er
 		q.observeGeneration(r.Mesh, r.Era)
 	}
 	if r.Who {
-		return answer{Standing: q.nodeInfo()}, nil
+		return answer{Standing: q.nodeInfo(), Index: q.View().Index()}, nil
 	}
 	if err := q.checkGeneration(r); err != nil {
 		return answer{}, err

@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
-	"time"
 
 	"github.com/drover-mesh/drover/state"
 )
@@ -20,6 +18,8 @@ const (
 	frameSnapshot = 3 // JSON: snapshotHead
 	framePart     = 4 // of the snapshot; an empty one ends it
 	frameEntry    = 5 // the index (eight bytes, big-endian) and the encoded command
+	frameBeat     = 6 // padding; the server info is unchanged
+	frameSwitch   = 7 // empty; the follower continues on a large stream, or leaves one
 )
 
 const (
@@ -27,9 +27,13 @@ const (
 	maxFrame = 8 + state.MaxCommand
 	// maxPart is the size of a snapshot part, and of any single write.
 	maxPart = 32 << 10
+	// beatPadding makes a beat as large as the transport's heartbeat, which it replaces.
+	beatPadding = 11
 	// maxSnapshot bounds a whole snapshot, in bytes.
 	maxSnapshot = 512 << 20
 )
+
+var errSwitch = errors.New("it continues on another stream")
 
 // hello is a follower's first message.
 type hello struct {
@@ -37,6 +41,10 @@ type hello struct {
 	At   position `json:"at"`
 	// Deflate means that the follower accepts compressed snapshots. Older versions don't.
 	Deflate bool `json:"deflate,omitempty"`
+	// Frugal means that it knows frameBeat and frameSwitch.
+	Frugal bool `json:"frugal,omitempty"`
+	// Large means that the stream is from Config.DialLarge.
+	Large bool `json:"large,omitempty"`
 }
 
 // serverInfo is a server's view of the mesh. It doubles as a heartbeat.
@@ -48,6 +56,8 @@ type serverInfo struct {
 	// Leader is empty while the server knows none.
 	Leader string `json:"leader"`
 	Term   uint64 `json:"term"`
+	// Index is that of the server's view. Its change alone causes no new info.
+	Index uint64 `json:"index,omitempty"`
 	// Voters and Joining are the members of Raft's configuration, by name.
 	Voters  []string `json:"voters"`
 	Joining []string `json:"joining"`
@@ -170,29 +180,4 @@ func (p *partReader) Read(b []byte) (int, error) {
 	n := copy(b, p.part)
 	p.part = p.part[n:]
 	return n, nil
-}
-
-// deadlineConn sets a fresh deadline for each read, and for each part of a write.
-type deadlineConn struct {
-	net.Conn
-	read, write time.Duration
-}
-
-func (p deadlineConn) Read(b []byte) (int, error) {
-	if err := p.SetReadDeadline(time.Now().Add(p.read)); err != nil {
-		return 0, err
-	}
-	return p.Conn.Read(b)
-}
-
-func (p deadlineConn) Write(b []byte) (n int, err error) {
-	for err == nil && n < len(b) {
-		if err := p.SetWriteDeadline(time.Now().Add(p.write)); err != nil {
-			return n, err
-		}
-		var wrote int
-		wrote, err = p.Conn.Write(b[n:min(n+maxPart, len(b))])
-		n += wrote
-	}
-	return n, err
 }

@@ -87,6 +87,9 @@ func (r *leaseManager) begin(term uint64) error {
 	if err := r.commit(reign); err != nil {
 		return err
 	}
+	if time.Since(elected) > r.timing.rpc { // no node could renew while large entries held that up
+		elected = time.Now()
+	}
 	longest := r.machine.view().LongestLease()
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -160,7 +163,8 @@ func (r *leaseManager) grant(ctx context.Context, q renewal) (*grant, error) {
 	case !r.grants.Renew(node, r.grants.Term(), received):
 		return nil, fmt.Errorf("%w: %s has declared node %s lost, and is failing over its pods", ErrNotProposed, r.node, node)
 	}
-	return &grant{Term: r.grants.Term(), Index: v.Index(), Duration: r.lease}, nil
+	r.machine.pin("lease of "+node, pin{q.At.Index, received.Add(r.lease)})
+	return &grant{Term: r.grants.Term(), Index: r.machine.leaseIndex(node, q.At), Duration: r.lease}, nil
 }
 
 // lost returns the nodes that may be declared lost.

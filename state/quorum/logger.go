@@ -7,6 +7,7 @@ import (
 	"log"
 	"log/slog"
 	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -63,7 +64,7 @@ func level(l hclog.Level) slog.Level {
 // Log implements hclog.Logger.
 func (l *logger) Log(at hclog.Level, msg string, args ...any) {
 	ctx := context.Background()
-	if !l.log.Enabled(ctx, level(at)) || at == hclog.Error && l.errors.again(msg, args) {
+	if !l.log.Enabled(ctx, level(at)) || slices.Contains(args, any(errLargeAppend)) || at == hclog.Error && l.errors.again(msg, args) {
 		return
 	}
 	for i, arg := range args {

@@ -37,6 +37,21 @@ func (m *machine) after(at position) ([]entry, error) {
 	return m.tail.after(at)
 }
 
+func (m *machine) pin(holder string, p pin) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.tail.pins == nil {
+		m.tail.pins = map[string]pin{}
+	}
+	m.tail.pins[holder] = p
+}
+
+func (m *machine) leaseIndex(node string, at position) uint64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.tail.leaseIndex(node, at)
+}
+
 // resultOf returns the result of an encoded proposal that was applied recently.
 func (m *machine) resultOf(data []byte) (state.Result, bool) {
 	m.mu.Lock()
@@ -71,7 +86,7 @@ func (m *machine) applyAt(data []byte, at time.Time) (applied, error) {
 	before := m.state.View()
 	result := m.state.ApplyOnce(id, command)
 	v := m.state.View()
-	m.tail.add(entry{positionOf(v), data, result})
+	m.tail.add(entry{positionOf(v), data, result, oustedBy(command, before)})
 	m.viewCache.publish(v)
 	if m.committed != nil && !at.IsZero() {
 		m.committed(Commit{Command: command, Result: result, Before: before, After: v, At: at})

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"slices"
 	"sync"
 	"time"
 )
@@ -202,7 +203,7 @@ func (n *memnet) dial(from string) func(context.Context, string, Kind) (net.Conn
 		case peer.accept <- &memconn{in: there, out: back}:
 			n.mu.Lock()
 			defer n.mu.Unlock()
-			n.dialled[endpoint{from, kind}] = append(n.dialled[endpoint{from, kind}], c)
+			n.dialled[endpoint{from, kind}] = append(slices.DeleteFunc(n.dialled[endpoint{from, kind}], (*memconn).over), c)
 			return c, nil
 		case <-peer.done:
 			return nil, errors.New("connection refused")

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/drover-mesh/drover/internal/progress"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -63,6 +64,8 @@ func (q *Quorum) Sync(ctx context.Context) error {
 	return nil
 }
 
+var errNoServer = fmt.Errorf("no server is known: %w", ErrNotProposed)
+
 func notProposed(why error) error { return fmt.Errorf("%w: %w", ErrNotProposed, why) }
 
 func newID() string {
@@ -85,7 +88,13 @@ func (q *Quorum) ask(ctx context.Context, r request) (answer, error) {
 	unknown := false
 	var last error
 	for timeout := q.cfg.timing.rpc; ; timeout = min(2*timeout, maxAttemptTimeout) {
-		a, err := q.attempt(ctx, r, timeout)
+		var a answer
+		var err error
+		if r.large() {
+			a, err = q.upload(ctx, r, unknown)
+		} else {
+			a, err = q.attempt(ctx, r, timeout)
+		}
 		if err == nil {
 			return a, nil
 		}
@@ -115,14 +124,14 @@ func (q *Quorum) whyClosed() error {
 }
 
 // attempt tries each route to the leader once: locally, directly, and through each other server. All may hang if the known leader
-// is partitioned, so it gives up after timeout, or when this node learns of a new leader. Requests are idempotent, so asking
-// twice is harmless.
+// is partitioned, so it gives up after timeout without progress, or when this node learns of a new leader. Requests are
+// idempotent, so asking twice is harmless.
 func (q *Quorum) attempt(ctx context.Context, r request, timeout time.Duration) (answer, error) {
 	routes := q.routes(r)
 	if len(routes) == 0 {
-		return answer{}, fmt.Errorf("no server is known: %w", ErrNotProposed)
+		return answer{}, errNoServer
 	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := progress.WithTimeout(ctx, timeout)
 	defer cancel()
 	q.onNewLeader(ctx, cancel)
 	a, ok, errs := hedge(ctx, &q.tasks, q.cfg.timing.hedge, routes, func(answer) {})
@@ -132,9 +141,9 @@ func (q *Quorum) attempt(ctx context.Context, r request, timeout time.Duration) 
 	why := errors.Join(errs...)
 	switch {
 	case why == nil:
-		return answer{}, ctx.Err()
+		return answer{}, context.Cause(ctx)
 	case ctx.Err() != nil:
-		return answer{}, fmt.Errorf("%w: %s", ctx.Err(), why.Error())
+		return answer{}, fmt.Errorf("%w: %s", context.Cause(ctx), why.Error())
 	}
 	for _, err := range errs {
 		if !errors.Is(err, ErrNotProposed) {
@@ -174,7 +183,7 @@ func (q *Quorum) routes(r request) (routes []func(context.Context) (answer, erro
 	}
 	for _, node := range nodes {
 		r := r
-		r.Relay = node != st.Leader
+		r.Relay = node != st.Leader || r.large() // the leader may change before it has arrived
 		routes = append(routes, func(ctx context.Context) (answer, error) { return q.forward(ctx, node, r) })
 	}
 	return routes

@@ -54,7 +54,11 @@ type Config struct {
 	// Forward passes data to HandleForward on another node and returns the answer. If the data was certainly not delivered, for
 	// example because no connection could be made, the error must wrap ErrNotProposed.
 	Forward func(ctx context.Context, node string, data []byte) ([]byte, error)
-	Log     *slog.Logger
+	// DialLarge and ForwardLarge carry much data, which must not delay the rest. Listen accepts those streams too, and should give
+	// them a method Large() bool. ForwardLease must not queue behind other requests. They default to Dial and Forward.
+	DialLarge                  func(ctx context.Context, node string, k Kind) (net.Conn, error)
+	ForwardLarge, ForwardLease func(ctx context.Context, node string, data []byte) ([]byte, error)
+	Log                        *slog.Logger
 	// Lease is the duration of the leases that this server grants as leader. 0 means state.DefaultLease.
 	Lease time.Duration
 	// Clock reads the two clocks that end this node's leases: CLOCK_BOOTTIME, which counts suspend, and the wall clock. A node
@@ -71,6 +75,8 @@ type Config struct {
 
 	timing timing // zero means wan()
 }
+
+type dialFunc = func(ctx context.Context, node string, k Kind) (net.Conn, error)
 
 // A Commit is a command that a server has applied.
 type Commit struct {
@@ -97,6 +103,8 @@ type Quorum struct {
 	log       *slog.Logger
 	viewCache *viewCache
 	heldLease heldLease
+	lag       lagWatch
+	receiving transfers
 
 	raftNode      atomic.Pointer[raftNode] // nil while this node doesn't run Raft
 	follower      atomic.Pointer[follower] // nil while this node doesn't follow a server
@@ -119,6 +127,9 @@ func Open(ctx context.Context, cfg Config) (*Quorum, error) {
 	if cfg.timing == (timing{}) {
 		cfg.timing = wan()
 	}
+	if cfg.DialLarge == nil {
+		cfg.DialLarge = cfg.Dial
+	}
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("opening the quorum: %w", err)
 	}
@@ -135,6 +146,7 @@ func Open(ctx context.Context, cfg Config) (*Quorum, error) {
 		q.startFollowing(newMachine(q.viewCache))
 		q.tasks.spawn(q.leaveRaft)
 	}
+	q.tasks.spawn(q.watchLag)
 	if cfg.Clock != nil {
 		q.tasks.spawn(q.runLease)
 	}

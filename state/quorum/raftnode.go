@@ -30,6 +30,9 @@ type raftNode struct {
 	leaseManager  *leaseManager
 	held          atomic.Pointer[string] // on the leader: describes a server that should be removed but is still needed
 
+	appending transfers // to other servers
+	slowAt    time.Time // when keepLog last found one of them slow
+
 	membership chan struct{} // a lock, held while a command that adds a node or raises the level is submitted
 
 	ctx     context.Context // ends when close begins to tear down
@@ -53,8 +56,8 @@ func (q *Quorum) startRaft(d *disk) (s *raftNode, err error) {
 	s.generation, s.streams.generation = generation, generation
 	s.ctx, s.cancel = context.WithCancel(q.ctx)
 	logger := newLogger(q.log)
-	transport := raft.NewNetworkTransportWithConfig(s.timing.transport(s.streams, logger))
-	s.raft, err = raft.NewRaft(s.timing.raft(s.node, logger), s.machine, d.store, d.store, d.snapshots, quietTransport{transport, s.timing.commit, s.timing.repeat()})
+	transport := newRaftTransport(s.streams, s.streams.dialWith(s.ctx, q.cfg.DialLarge, s.timing.patience(), &s.appending), s.timing, logger)
+	s.raft, err = raft.NewRaft(s.timing.raft(s.node, logger), s.machine, d.store, d.store, d.snapshots, transport)
 	if err != nil {
 		s.cancel()
 		s.follows.shut()
@@ -77,7 +80,9 @@ func (q *Quorum) startRaft(d *disk) (s *raftNode, err error) {
 func (s *raftNode) close() error {
 	s.cancel()
 	s.futures.close()
-	s.futures.wait() // Raft never resolves the futures that are pending at shutdown
+	cut := time.AfterFunc(s.timing.rpc, s.streams.shut) // a leader then steps down, and doesn't wait for a slow link
+	s.futures.wait()                                    // Raft never resolves the futures that are pending at shutdown
+	cut.Stop()
 	s.tasks.close()
 	stopped := s.raft.Shutdown()
 	s.streams.shut() // unblocks calls that wait for a peer
@@ -171,12 +176,28 @@ func (s *raftNode) watchLeader() {
 	})
 }
 
-// await waits for a Raft future. The wait outlives ctx by at most the leader lease, within which Raft commits or steps down.
+// keepLog keeps Raft from compacting the entries that a server will need after a slow snapshot. It would get one after another.
+func (s *raftNode) keepLog() {
+	c, keep := s.raft.ReloadableConfig(), uint64(tailEntries)
+	if s.appending.busyFor(s.timing.rpc) {
+		s.slowAt = time.Now()
+	}
+	if time.Since(s.slowAt) < s.timing.patience() {
+		keep *= longTail
+	}
+	if c.TrailingLogs != keep {
+		c.TrailingLogs = keep
+		_ = s.raft.ReloadConfig(c) // any number is valid
+	}
+}
+
+// await waits for a Raft future. The wait outlives ctx until Raft commits or steps down.
 func (s *raftNode) await(ctx context.Context, future raft.Future) error {
 	done := make(chan error, 1)
 	if !s.futures.spawn(func() { done <- future.Error() }) {
 		return errClosed
 	}
+	defer s.appending.report(ctx, s.timing.hedge)()
 	select {
 	case err := <-done:
 		if refusedByRaft(err) {

@@ -30,6 +30,9 @@ func (f *follower) receive(s *session) error {
 			if err = json.Unmarshal(payload, &n); err == nil {
 				err = f.observe(n)
 			}
+		case frameBeat:
+		case frameSwitch:
+			err = errSwitch
 		case frameEntry:
 			err = f.apply(payload)
 		case frameSnapshot:
@@ -51,11 +54,13 @@ func (f *follower) observe(n serverInfo) error {
 	if f.observeGeneration(n.Mesh, n.Era); n.Era < f.generation.Load() {
 		return f.report(staleGeneration, nil)
 	}
+	f.lag.committed.Store(n.Index)
 	f.mu.Lock()
 	before := f.info.Leader
 	f.info, f.heard = n, time.Now()
 	f.mu.Unlock()
 	if n.Leader != before {
+		f.newLeader.notify()
 		f.viewCache.wake()
 	}
 	return nil

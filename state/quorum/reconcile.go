@@ -22,7 +22,7 @@ func (s *raftNode) reconcile() {
 		case <-s.ctx.Done():
 			return
 		}
-		switch {
+		switch s.keepLog(); {
 		case !s.leads():
 			leads = time.Time{}
 			s.held.Store(nil)

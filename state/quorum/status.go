@@ -26,6 +26,7 @@ type Status struct {
 	// Voters and Joining are the sorted servers with and without a vote, as far as this node knows.
 	Voters  []string `json:"voters"`
 	Joining []string `json:"joining"`
+	Lag     Lag      `json:"lag,omitempty"`
 	// Waiting tells the user about a pending membership change, or a problem with the stream from a server.
 	Waiting string `json:"waiting,omitempty"`
 }
@@ -45,7 +46,7 @@ func (q *Quorum) Leader() string {
 
 // Status returns the current status.
 func (q *Quorum) Status() Status {
-	st := Status{Node: q.cfg.Node, Role: "plain", Leader: q.Leader(), Applied: q.View().Index(), LastContact: -1}
+	st := Status{Node: q.cfg.Node, Role: "plain", Leader: q.Leader(), Applied: q.View().Index(), LastContact: -1, Lag: q.Lag()}
 	if q.cfg.Server {
 		st.Role = "joining"
 	}

@@ -25,10 +25,11 @@ const (
 // connection so that it can close them, because Raft's transport never closes those that it accepted.
 type streams struct {
 	net.Listener
+	raftDial
 	name       name
 	kind       Kind
 	generation uint64 // this server's recovery generation, for Raft streams
-	dial       func(ctx context.Context, node string) (net.Conn, error)
+	receiving  *transfers
 	admit      func(net.Conn, Kind) error
 
 	mu     sync.Mutex
@@ -39,10 +40,11 @@ type streams struct {
 
 // listen starts accepting the streams of one kind.
 func (q *Quorum) listen(kind Kind) *streams {
-	return &streams{
-		Listener: q.cfg.Listen(kind), name: name(q.cfg.Node), kind: kind, open: map[*conn]struct{}{}, admit: q.admitStream,
-		dial: func(ctx context.Context, node string) (net.Conn, error) { return q.cfg.Dial(ctx, node, kind) },
+	s := &streams{
+		Listener: q.cfg.Listen(kind), name: name(q.cfg.Node), kind: kind, open: map[*conn]struct{}{}, admit: q.admitStream, receiving: &q.receiving,
 	}
+	s.raftDial = s.dialWith(q.ctx, q.cfg.Dial, q.cfg.timing.rpc, nil)
+	return s
 }
 
 // name is a node's name as an address.
@@ -60,22 +62,46 @@ func (s *streams) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s.track(c, &s.served)
+	tracked, err := s.track(c, &s.served)
+	if err != nil || s.kind != Raft {
+		return tracked, err
+	}
+	if stream, ok := c.(interface{ Large() bool }); ok && stream.Large() {
+		tracked = s.receiving.count(tracked)
+	}
+	return limit(tracked, true), nil
 }
 
+// A raftDial opens a Raft stream to a node.
+type raftDial func(node string) (net.Conn, error)
+
 // Dial implements raft.StreamLayer.
-func (s *streams) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
-	defer cancel()
-	c, err := s.dial(ctx, string(address))
+func (dial raftDial) Dial(address raft.ServerAddress, _ time.Duration) (net.Conn, error) {
+	c, err := dial(string(address))
 	if err != nil {
 		return nil, fmt.Errorf("dialling %s: %w", address, err)
 	}
-	if err := writeGeneration(c, s.generation); err != nil {
-		_ = c.Close()
-		return nil, fmt.Errorf("dialling %s: %w", address, err)
+	return c, nil
+}
+
+// dialWith returns a raftDial whose streams fail after timeout without progress. count may be nil.
+func (s *streams) dialWith(ctx context.Context, dial dialFunc, timeout time.Duration, count *transfers) raftDial {
+	return func(node string) (net.Conn, error) {
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		c, err := dial(ctx, node, Raft)
+		if err != nil {
+			return nil, err
+		}
+		if c = (deadlineConn{c, timeout, timeout}); count != nil {
+			c = count.count(c)
+		}
+		if err := writeGeneration(c, s.generation); err != nil {
+			_ = c.Close()
+			return nil, err
+		}
+		return s.track(limit(c, false), nil)
 	}
-	return s.track(c, nil)
 }
 
 // track registers a connection, and adds it to group if that is not nil.

@@ -2,6 +2,8 @@ package quorum
 
 import (
 	"errors"
+	"slices"
+	"time"
 
 	"github.com/drover-mesh/drover/state"
 )
@@ -10,6 +12,8 @@ import (
 const (
 	tailEntries = 1024
 	tailBytes   = 4 << 20
+	// longTail multiplies both while a node catches up.
+	longTail = 16
 	// batch is how many entries are sent to a follower at a time.
 	batch = 64
 )
@@ -25,6 +29,7 @@ type entry struct {
 	at     position
 	data   []byte // encoded, as state.Encode does
 	result state.Result
+	ousted []string // the nodes from which it may have taken pods
 }
 
 // tail holds the latest commands that a machine has applied.
@@ -32,15 +37,37 @@ type tail struct {
 	base    position // before the first entry
 	entries []entry
 	bytes   int
+	pins    map[string]pin
 }
 
 // reset empties the tail, which then continues from at.
 func (t *tail) reset(at position) { *t = tail{base: at} }
 
+// A pin keeps the entries after an index, for a node that is getting them over a slow link.
+type pin struct {
+	index uint64
+	until time.Time
+}
+
+func (t *tail) pinned() bool {
+	for holder, p := range t.pins {
+		if time.Now().After(p.until) {
+			delete(t.pins, holder)
+		} else if p.index == t.base.Index {
+			return true
+		}
+	}
+	return false
+}
+
+func (t *tail) exceeds(factor int) bool {
+	return len(t.entries) > factor*tailEntries || t.bytes > factor*tailBytes
+}
+
 func (t *tail) add(e entry) {
 	t.entries = append(t.entries, e)
 	t.bytes += len(e.data)
-	for len(t.entries) > tailEntries || t.bytes > tailBytes {
+	for t.exceeds(longTail) || t.exceeds(1) && !t.pinned() {
 		t.base = t.entries[0].at
 		t.bytes -= len(t.entries[0].data)
 		t.entries[0] = entry{} // release the data, since the array is still in use
@@ -77,4 +104,34 @@ func (t *tail) after(at position) ([]entry, error) {
 		return nil, errDiverged
 	}
 	return append([]entry(nil), t.entries[next:min(next+batch, len(t.entries))]...), nil
+}
+
+// leaseIndex returns the index that a node at that position must reach before it may use a new lease: that of its last failover.
+// Other commands may be large, and must not freeze its pods while they arrive.
+func (t *tail) leaseIndex(node string, at position) uint64 {
+	if _, err := t.after(at); err != nil || at.Index == 0 {
+		return t.end().Index
+	}
+	for _, e := range slices.Backward(t.entries) {
+		if e.at.Index <= at.Index || slices.Contains(e.ousted, node) {
+			return e.at.Index
+		}
+	}
+	return t.base.Index
+}
+
+// oustedBy returns the nodes that lose pods by a command without taking part in it. v is the state before it.
+func oustedBy(c state.Command, v state.View) []string {
+	switch c := c.(type) {
+	case state.Failover:
+		return []string{c.From}
+	case state.FailoverUpdate:
+		return []string{c.From}
+	case state.AbortAndFailover:
+		move, _ := v.Migration(c.Migration)
+		return []string{c.From, move.Source, move.Target}
+	case state.ForgetNode:
+		return append(v.LeaseHolders(), c.Name) // it also ends the node's moves
+	}
+	return nil
 }

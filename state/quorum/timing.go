@@ -13,14 +13,14 @@ type timing struct {
 	election  time.Duration // time after which a candidate retries
 	lease     time.Duration // silence from the majority after which a leader steps down
 	commit    time.Duration // a follower learns of a commit within twice this time
-	rpc       time.Duration // deadline of one call to a peer
+	rpc       time.Duration // how long a call to a peer may make no progress
 	hedge     time.Duration // delay before a proposal is also sent through another server
 	retry     time.Duration // between attempts to propose
 	snapshot  time.Duration // a long log is compacted within twice this time
 }
 
-// wan suits round trips of up to about 200 ms. A leader sends a heartbeat every 100 to 200 ms and waits for each response, so two
-// can be lost before a follower suspects it. Slower links need a longer lease, see [SafeLease].
+// wan suits round trips of up to a satellite's. A leader sends a heartbeat every 120 to 440 ms, so at least one can be lost before a
+// follower suspects it. Round trips of over 200 ms need a longer lease, see [SafeLease].
 func wan() timing {
 	return timing{
 		heartbeat: 1200 * time.Millisecond,
@@ -46,8 +46,18 @@ func SafeLease(rtt time.Duration) time.Duration {
 	return (lease + time.Second - 1).Truncate(time.Second)
 }
 
-// beat is how often a server sends its info to followers.
-func (t timing) beat() time.Duration { return t.heartbeat / 4 }
+// beat is how often a server shows its followers that it is there. Below a second, that replaces the transport's heartbeats.
+func (t timing) beat() time.Duration { return t.heartbeat * 3 / 4 }
+
+// seek is how soon a follower first tries to switch to a better server.
+func (t timing) seek() time.Duration { return t.heartbeat / 4 }
+
+// overlap is how long a leader waits for the response to a heartbeat before it sends another.
+func (t timing) overlap() time.Duration { return t.heartbeat / 6 }
+
+// patience is how long a large transfer may show no progress. Buffers hide the progress of its last 256 KiB, and the transport
+// notices a dead link much sooner.
+func (t timing) patience() time.Duration { return 30 * t.rpc }
 
 // repeat is how often a leader repeats an unchanged commit index: as often as it sends heartbeats.
 func (t timing) repeat() time.Duration { return t.heartbeat / 8 }
@@ -55,7 +65,7 @@ func (t timing) repeat() time.Duration { return t.heartbeat / 8 }
 // silence is how long a follower waits for any data before it drops a server.
 func (t timing) silence() time.Duration { return 2 * t.heartbeat }
 
-// stall is how long a follower may take to read one write.
+// stall is how long a follower may read nothing, and how long a node may lag before it says so.
 func (t timing) stall() time.Duration { return 5 * t.rpc }
 
 // settle is how long a new leader observes before it removes a server, and how long a joining server must keep up to get a vote.
@@ -69,8 +79,8 @@ func (t timing) intent() time.Duration { return 2 * (t.heartbeat + t.rpc) }
 // over.
 const inFlight = 64
 
-// pool is the number of connections kept per peer, for heartbeats, the pipeline and votes.
-const pool = 4
+// pool is the number of connections kept per peer, for overlapping heartbeats, the pipeline and votes.
+const pool = 6
 
 func (t timing) raft(node string, logger hclog.Logger) *raft.Config {
 	c := raft.DefaultConfig()
@@ -81,16 +91,17 @@ func (t timing) raft(node string, logger hclog.Logger) *raft.Config {
 	c.CommitTimeout = t.commit
 	// The state is small; a restart that replays a thousand commands takes some milliseconds.
 	c.SnapshotThreshold = 1024
-	c.TrailingLogs = 1024
+	c.TrailingLogs = tailEntries
 	c.SnapshotInterval = t.snapshot
 	c.NoLegacyTelemetry = true
 	c.Logger = logger
 	return c
 }
 
-func (t timing) transport(s raft.StreamLayer, logger hclog.Logger) *raft.NetworkTransportConfig {
+// transport has no Timeout, which would cover a whole call. The streams have their own.
+func (t timing) transport(s raft.StreamLayer, pool int, logger hclog.Logger) *raft.NetworkTransportConfig {
 	return &raft.NetworkTransportConfig{
-		Stream: s, MaxPool: pool, MaxRPCsInFlight: inFlight, Timeout: t.rpc, Logger: logger,
+		Stream: s, MaxPool: pool, MaxRPCsInFlight: inFlight, Logger: logger,
 		MsgpackUseNewTimeFormat: true,
 	}
 }

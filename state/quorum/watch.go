@@ -106,6 +106,7 @@ func (q *Quorum) Await(ctx context.Context, ok func(state.View) bool) (state.Vie
 
 // reached waits until this node's View has that index. If that takes long, the follower looks for another server.
 func (q *Quorum) reached(ctx context.Context, index uint64) error {
+	defer q.receiving.report(ctx, q.cfg.timing.hedge)()
 	if f := q.follower.Load(); f != nil {
 		defer time.AfterFunc(q.cfg.timing.hedge, f.suspect).Stop()
 	}

@@ -6,28 +6,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// quietTransport is Raft's transport without most of the leader's repeats. Raft sends each follower the commit index every commit
-// interval, even when idle (pipelineReplicate in its replication.go). With our short interval, that would be most of an idle
-// mesh's work. Anything new is still sent at once.
-type quietTransport struct {
-	*raft.NetworkTransport
-	commit time.Duration // the commit interval
-	every  time.Duration // how often to repeat anyway, so that a dead link shows as fast as with heartbeats
-}
-
-// AppendEntriesPipeline implements raft.Transport.
-func (t quietTransport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
-	p, err := t.NetworkTransport.AppendEntriesPipeline(id, target)
-	if err != nil {
-		return nil, err
-	}
-	return &pipeline{AppendPipeline: p, commit: t.commit, every: t.every}, nil
-}
-
-// pipeline is the ordered stream to one follower. Raft uses it from one goroutine.
+// pipeline is the ordered stream to one follower, without most of the leader's repeats. Raft sends each follower the commit index
+// every commit interval, even when idle (pipelineReplicate in its replication.go). With our short interval, that would be most of
+// an idle mesh's work. Anything new is still sent at once. Raft uses it from one goroutine.
 type pipeline struct {
 	raft.AppendPipeline
-	commit, every time.Duration
+	commit time.Duration // the commit interval
+	every  time.Duration // how often to repeat anyway, so that a dead link shows as fast as with heartbeats
 
 	committed uint64    // the commit index last sent
 	told      time.Time // when it was sent
@@ -40,6 +25,9 @@ type pipeline struct {
 // Requests that come faster than the commit interval are always sent. A leadership transfer repeats the same request until the
 // follower has caught up (leadershipTransfer in Raft's raft.go), and only requests in flight slow that loop down.
 func (p *pipeline) AppendEntries(r *raft.AppendEntriesRequest, into *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	if sizeOf(r.Entries) >= largeBatch {
+		return nil, errLargeAppend
+	}
 	now := time.Now()
 	idle := now.Sub(p.asked) >= p.commit
 	p.asked = now
