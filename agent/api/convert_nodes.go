@@ -8,7 +8,7 @@ func nodeToProto(n Node) *droverv1.Node {
 		Version: n.Version, Arch: n.Arch, RttMs: n.RTTms, Pods: int32(n.Pods), Cordoned: n.Cordoned, Labels: n.Labels, Taints: n.Taints,
 		Alarms:   n.Alarms,
 		Capacity: resourcesToProto(n.Capacity), Requested: resourcesToProto(n.Requested), Criu: n.CRIU, Kernel: n.Kernel,
-		Unreachable: n.Unreachable,
+		Unreachable: n.Unreachable, Lag: n.Lag,
 	}
 }
 
@@ -21,7 +21,7 @@ func nodeFromProto(n *droverv1.Node) Node {
 		Name: n.GetName(), Site: n.GetSite(), Address: n.GetAddress(), Gossip: n.GetGossip(), State: NodeState(n.GetState()),
 		Role: n.GetRole(), Version: n.GetVersion(), Arch: n.GetArch(), RTTms: n.GetRttMs(), Pods: int(n.GetPods()),
 		Cordoned: n.GetCordoned(), Labels: labels, Taints: n.GetTaints(), Alarms: n.GetAlarms(), Capacity: resourcesFromProto(n.GetCapacity()),
-		Requested: resourcesFromProto(n.GetRequested()), CRIU: n.GetCriu(), Kernel: n.GetKernel(), Unreachable: n.GetUnreachable(),
+		Requested: resourcesFromProto(n.GetRequested()), CRIU: n.GetCriu(), Kernel: n.GetKernel(), Unreachable: n.GetUnreachable(), Lag: n.GetLag(),
 	}
 }
 

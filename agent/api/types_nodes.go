@@ -26,6 +26,9 @@ type Node struct {
 
 	// Unreachable says why the asked node can't connect to this one, although gossip says that it is alive.
 	Unreachable string `json:"unreachable,omitempty"`
+	// Lag is "behind" if the node lacks committed entries, "detached" if it hears from no leader, and "stalled" if it leads and can't
+	// commit, each for 10 s.
+	Lag string `json:"lag,omitempty"`
 }
 
 // Resources are an amount of what pods request and nodes have.

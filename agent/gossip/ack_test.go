@@ -97,3 +97,22 @@ func FuzzDecodeAck(f *testing.F) {
 		require.Equal(t, a, again)
 	})
 }
+
+func TestAcksLeaveOutRoundTripsThatAreKnown(t *testing.T) {
+	require.Equal(t, 4*time.Millisecond, onALine(t, 5, 20).Measured("1", "3"), "they are remembered")
+
+	vivaldi, err := coordinate.NewClient(coordinateConfig())
+	require.NoError(t, err)
+	p := &pings{members: map[string]Member{"a": {State: Alive}}, vivaldi: vivaldi}
+	carried := func(rtt time.Duration) (times int) {
+		p.rtts = map[string][]time.Duration{"a": {rtt}}
+		for range 10 {
+			a, _ := decodeAck(p.AckPayload())
+			times += len(a.rtts)
+		}
+		return times
+	}
+	require.Equal(t, announceRounds, carried(50*time.Millisecond))
+	require.Zero(t, carried(52*time.Millisecond))
+	require.Equal(t, announceRounds, carried(70*time.Millisecond))
+}

@@ -27,7 +27,7 @@ func (e *events) put(n *memberlist.Node, what string) {
 	if err != nil {
 		return // NotifyAlive refused it
 	}
-	member := Member{Node: n.Name, Site: meta.Site, Addr: meta.QUIC, Gossip: addrPort(n), Version: meta.Version, State: Alive}
+	member := Member{Node: n.Name, Site: meta.Site, Addr: meta.QUIC, Gossip: addrPort(n), Version: meta.Version, State: Alive, Lag: meta.Lag}
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if n.Name != e.config.Node && e.members[n.Name] != member {
@@ -59,16 +59,13 @@ func (e *events) NotifyConflict(existing, other *memberlist.Node) {
 
 // delegate supplies the node's metadata and receives leave messages. memberlist does not tell its users whether a member left
 // or died, so a leaving node announces it.
-type delegate struct {
-	mesh *Mesh
-	meta []byte
-}
+type delegate struct{ mesh *Mesh }
 
 // leavingMessage is the first byte of a leave message. The node's name follows.
 const leavingMessage = 1
 
 // NodeMeta returns the encoded metadata. encodeMeta has already checked its size.
-func (d *delegate) NodeMeta(int) []byte { return d.meta }
+func (d *delegate) NodeMeta(int) []byte { return *d.mesh.meta.Load() }
 
 // NotifyMsg handles a node's leave message.
 func (d *delegate) NotifyMsg(b []byte) {

@@ -13,6 +13,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -57,6 +58,8 @@ type Member struct {
 	Gossip  netip.AddrPort
 	Version string
 	State   State
+	// Lag is the node's own word for why its view of the mesh does not advance, or "".
+	Lag string
 }
 
 // Mesh is this node's membership. All methods may be called concurrently.
@@ -69,6 +72,7 @@ type Mesh struct {
 	stop    context.CancelFunc // cancels dials and joins
 	running sync.WaitGroup     // the goroutines that join and probe
 	opened  time.Time
+	meta    atomic.Pointer[[]byte] // this node's, encoded
 
 	mu        sync.Mutex
 	members   map[string]Member
@@ -78,7 +82,9 @@ type Mesh struct {
 	watchers  map[chan struct{}]bool
 	rtts      map[string][]time.Duration
 	acks      map[string]ack
-	vivaldi   *coordinate.Client // this node's network coordinate
+	announced map[uint32]time.Duration // the round trips as of their last change
+	repeats   int                      // acks since then, or since a member has changed
+	vivaldi   *coordinate.Client       // this node's network coordinate
 }
 
 // Open starts gossip and returns at once. It looks for peers in the background until it finds some, and again whenever peers
@@ -116,6 +122,7 @@ func Open(ctx context.Context, config Config) (*Mesh, error) {
 		return nil, fmt.Errorf("gossiping on %s: %w", config.Bind, err)
 	}
 	m.running.Go(func() { m.runJoins(ctx) })
+	m.running.Go(func() { m.runSyncs(ctx) })
 	m.running.Go(func() { m.verifyFailures(ctx) })
 	return m, nil
 }
@@ -138,12 +145,14 @@ func (m *Mesh) listen(ctx context.Context, meta []byte) error {
 	c.SecretKey = m.config.Key
 	c.Logger = logger
 	c.Transport = newTransport(ctx, net)
-	c.Delegate = &delegate{mesh: m, meta: meta}
+	m.meta.Store(&meta)
+	c.Delegate = &delegate{mesh: m}
 	c.Events, c.Conflict, c.Alive = (*events)(m), (*events)(m), (*events)(m)
 	c.Ping = (*pings)(m)
 	// A mesh has tens of nodes, not thousands, so probing twice as often as memberlist's WAN default costs little. A dead node
 	// is detected in about 17 s. A probe may still take 2 s, enough for a slow satellite link and one lost packet.
 	c.ProbeInterval, c.ProbeTimeout = 2500*time.Millisecond, 2*time.Second
+	c.PushPullInterval = 0 // see runSyncs
 	c.UDPBufferSize = maxPayload
 	c.TCPTimeout = 10 * time.Second
 	c.DeadNodeReclaimTime = 30 * time.Second // a host may come back with another address
@@ -204,6 +213,7 @@ func (m *Mesh) setState(node string, s State) {
 	m.members[node], m.since[node] = member, time.Now()
 	delete(m.leaving, node)
 	delete(m.suspected, node)
+	m.repeats = 0
 	m.changed()
 }
 

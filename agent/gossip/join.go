@@ -6,6 +6,8 @@ import (
 	"net/netip"
 	"slices"
 	"time"
+
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 const (
@@ -15,6 +17,9 @@ const (
 	// retryLost is how often one missing peer is retried. memberlist forgets dead members after a minute, so a longer partition
 	// would otherwise never heal.
 	retryLost = 20 * time.Second
+	// syncPerMember times the number of members is the interval between exchanges of the whole membership. So their cost is the same
+	// in any mesh. memberlist's own interval grows only with the logarithm.
+	syncPerMember = time.Minute
 )
 
 // runJoins retries all addresses while this node has no live peer. Otherwise it periodically retries one missing peer.
@@ -36,6 +41,18 @@ func (m *Mesh) runJoins(ctx context.Context) {
 		}
 		if !m.sleep(ctx, wait) {
 			return
+		}
+	}
+}
+
+// runSyncs repairs what broadcasts have missed. It hurries while a member is said to lag, because that member gets no pods.
+func (m *Mesh) runSyncs(ctx context.Context) {
+	for last := time.Now(); task.Sleep(ctx, retryLost); {
+		others := slices.DeleteFunc(m.Members(), func(o Member) bool { return o.State != Alive || o.Node == m.config.Node })
+		due := time.Since(last) >= syncPerMember*time.Duration(len(others))
+		if len(others) > 0 && (due || slices.ContainsFunc(others, func(o Member) bool { return o.Lag != "" })) {
+			m.join(ctx, others[rand.IntN(len(others))].Gossip)
+			last = time.Now()
 		}
 	}
 }

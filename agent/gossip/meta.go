@@ -14,6 +14,7 @@ type metadata struct {
 	Site    string
 	QUIC    netip.AddrPort
 	Version string
+	Lag     string
 }
 
 // metaFormat is the first byte of the encoding. Later versions may append fields, which this version ignores. An incompatible
@@ -24,7 +25,7 @@ var errMeta = errors.New("metadata that this version doesn't understand")
 
 // encodeMeta packs metadata into at most memberlist.MetaMaxSize (512) bytes:
 //
-//	u8 format | string site | string address | string version     (string: uvarint length, bytes)
+//	u8 format | string site | string address | string version [| string lag]     (string: uvarint length, bytes)
 //
 // where address is netip.AddrPort's binary form.
 func encodeMeta(m metadata) ([]byte, error) {
@@ -33,7 +34,11 @@ func encodeMeta(m metadata) ([]byte, error) {
 		return nil, err
 	}
 	b := []byte{metaFormat}
-	for _, field := range [][]byte{[]byte(m.Site), addr, []byte(m.Version)} {
+	fields := [][]byte{[]byte(m.Site), addr, []byte(m.Version)}
+	if m.Lag != "" {
+		fields = append(fields, []byte(m.Lag))
+	}
+	for _, field := range fields {
 		b = binary.AppendUvarint(b, uint64(len(field)))
 		b = append(b, field...)
 	}
@@ -48,15 +53,18 @@ func decodeMeta(b []byte) (metadata, error) {
 		return metadata{}, errMeta
 	}
 	b = b[1:]
-	var fields [3][]byte
+	var fields [4][]byte
 	for i := range fields {
 		n, size := binary.Uvarint(b)
 		if size <= 0 || n > uint64(len(b)-size) {
+			if i == len(fields)-1 {
+				break
+			}
 			return metadata{}, errMeta
 		}
 		fields[i], b = b[size:size+int(n)], b[size+int(n):]
 	}
-	m := metadata{Site: string(fields[0]), Version: string(fields[2])}
+	m := metadata{Site: string(fields[0]), Version: string(fields[2]), Lag: string(fields[3])}
 	if err := m.QUIC.UnmarshalBinary(fields[1]); err != nil || !m.QUIC.IsValid() {
 		return metadata{}, errMeta
 	}

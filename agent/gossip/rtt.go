@@ -11,6 +11,8 @@ import (
 const (
 	// rttSamples is how many probes [Mesh.RTT] considers.
 	rttSamples = 3
+	// announceRounds is how often each member should hear of a change in this node's round trips.
+	announceRounds = 3
 	// maxCoordinateError is the relative error above which a coordinate gives no estimate. A new one starts at 1.5.
 	maxCoordinateError = 0.5
 )
@@ -70,8 +72,17 @@ type pings Mesh
 func (p *pings) AckPayload() []byte {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return (*Mesh)(p).ownAck(maxAckRTTs).encode()
+	a := (*Mesh)(p).ownAck(maxAckRTTs)
+	if !maps.EqualFunc(a.rtts, p.announced, similar) {
+		p.announced, p.repeats = a.rtts, 0
+	}
+	if p.repeats++; p.repeats > announceRounds*len(p.members) { // an idle node's acks must not grow with the mesh
+		a.rtts = nil
+	}
+	return a.encode()
 }
+
+func similar(a, b time.Duration) bool { return (a - b).Abs() <= max(b/10, 3*time.Millisecond) }
 
 func (p *pings) NotifyPingComplete(node *memberlist.Node, rtt time.Duration, payload []byte) {
 	p.mu.Lock()
@@ -79,7 +90,9 @@ func (p *pings) NotifyPingComplete(node *memberlist.Node, rtt time.Duration, pay
 	recent := p.rtts[node.Name]
 	p.rtts[node.Name] = append(recent[max(0, len(recent)-rttSamples+1):], rtt)
 	a, ok := decodeAck(payload) // an older agent sends none
-	a.received = time.Now()
+	if a.received = time.Now(); ok && len(a.rtts) == 0 {
+		a.rtts = p.acks[node.Name].rtts
+	}
 	p.acks[node.Name] = a
 	if ok {
 		_, _ = p.vivaldi.Update(node.Name, a.coordinate, rtt) // it only refuses a round trip of over 10 s

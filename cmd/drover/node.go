@@ -30,7 +30,7 @@ func (c *cli) nodeList() *cobra.Command {
 		Short: "List nodes",
 		Long: `Lists the nodes as this agent sees them. CPU and MEMORY show the share of a node's capacity that its pods request.
 SchedulingDisabled means that the node is cordoned. Unreachable means that it answers gossip, but this agent cannot
-connect to it; drover status says why.`,
+connect to it. Behind, Detached and Stalled mean that its view of the mesh does not advance. drover status says why.`,
 		Example: "  drover node ls\n  drover node ls -o wide --show-labels",
 		Args:    noArgs,
 		RunE: c.query(func(ctx context.Context, client *api.Client, _ []string) error {
@@ -79,6 +79,8 @@ func nodeStatus(n api.Node) string {
 	status := "NotReady"
 	if n.Unreachable != "" {
 		status = "Unreachable"
+	} else if n.Lag != "" {
+		status += "," + strings.ToUpper(n.Lag[:1]) + n.Lag[1:]
 	} else if n.State == api.NodeAlive {
 		status = "Ready"
 	}

@@ -97,6 +97,8 @@ func nodeConditions(n api.NodeDetails) [][]string {
 	ready := []string{"Ready", "False", "gossip reports it as " + string(n.State)}
 	if n.Unreachable != "" {
 		ready[2] += ", but this agent cannot connect to it: " + n.Unreachable
+	} else if n.Lag != "" {
+		ready[2] += ", but it is " + n.Lag + ": see drover status"
 	} else if n.State == api.NodeAlive {
 		ready[1] = "True"
 	}

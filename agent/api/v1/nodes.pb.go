@@ -103,7 +103,9 @@ type Node struct {
 	// Each is KEY[=VALUE]:EFFECT.
 	Taints []string `protobuf:"bytes,18,rep,name=taints,proto3" json:"taints,omitempty"`
 	// Why it may fail soon, for people.
-	Alarms        []string `protobuf:"bytes,19,rep,name=alarms,proto3" json:"alarms,omitempty"`
+	Alarms []string `protobuf:"bytes,19,rep,name=alarms,proto3" json:"alarms,omitempty"`
+	// Why its view of the mesh does not advance: behind, detached or stalled. Empty if it does.
+	Lag           string `protobuf:"bytes,20,opt,name=lag,proto3" json:"lag,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -269,6 +271,13 @@ func (x *Node) GetAlarms() []string {
 		return x.Alarms
 	}
 	return nil
+}
+
+func (x *Node) GetLag() string {
+	if x != nil {
+		return x.Lag
+	}
+	return ""
 }
 
 type ListNodesRequest struct {
@@ -2371,7 +2380,7 @@ const file_nodes_proto_rawDesc = "" +
 	"\vnodes.proto\x12\tdrover.v1\x1a\verror.proto\x1a\x10migrations.proto\"K\n" +
 	"\tResources\x12\x1b\n" +
 	"\tcpu_milli\x18\x01 \x01(\x03R\bcpuMilli\x12!\n" +
-	"\fmemory_bytes\x18\x02 \x01(\x03R\vmemoryBytes\"\xd3\x04\n" +
+	"\fmemory_bytes\x18\x02 \x01(\x03R\vmemoryBytes\"\xe5\x04\n" +
 	"\x04Node\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04site\x18\x02 \x01(\tR\x04site\x12\x18\n" +
@@ -2392,7 +2401,8 @@ const file_nodes_proto_rawDesc = "" +
 	"\x06kernel\x18\x10 \x01(\tR\x06kernel\x12 \n" +
 	"\vunreachable\x18\x11 \x01(\tR\vunreachable\x12\x16\n" +
 	"\x06taints\x18\x12 \x03(\tR\x06taints\x12\x16\n" +
-	"\x06alarms\x18\x13 \x03(\tR\x06alarms\x1a9\n" +
+	"\x06alarms\x18\x13 \x03(\tR\x06alarms\x12\x10\n" +
+	"\x03lag\x18\x14 \x01(\tR\x03lag\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x12\n" +

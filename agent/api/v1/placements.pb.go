@@ -137,6 +137,87 @@ func (x *PlaceResponse) GetFailure() string {
 	return ""
 }
 
+type ReportPodsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// JSON: the pods, and a hash of the committed records that they were read with.
+	Report        []byte `protobuf:"bytes,1,opt,name=report,proto3" json:"report,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportPodsRequest) Reset() {
+	*x = ReportPodsRequest{}
+	mi := &file_placements_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportPodsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportPodsRequest) ProtoMessage() {}
+
+func (x *ReportPodsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_placements_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportPodsRequest.ProtoReflect.Descriptor instead.
+func (*ReportPodsRequest) Descriptor() ([]byte, []int) {
+	return file_placements_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ReportPodsRequest) GetReport() []byte {
+	if x != nil {
+		return x.Report
+	}
+	return nil
+}
+
+type ReportPodsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportPodsResponse) Reset() {
+	*x = ReportPodsResponse{}
+	mi := &file_placements_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportPodsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportPodsResponse) ProtoMessage() {}
+
+func (x *ReportPodsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_placements_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportPodsResponse.ProtoReflect.Descriptor instead.
+func (*ReportPodsResponse) Descriptor() ([]byte, []int) {
+	return file_placements_proto_rawDescGZIP(), []int{3}
+}
+
 var File_placements_proto protoreflect.FileDescriptor
 
 const file_placements_proto_rawDesc = "" +
@@ -150,10 +231,15 @@ const file_placements_proto_rawDesc = "" +
 	"generation\x12!\n" +
 	"\fprepare_only\x18\x04 \x01(\bR\vprepareOnly\")\n" +
 	"\rPlaceResponse\x12\x18\n" +
-	"\afailure\x18\x01 \x01(\tR\afailure2H\n" +
+	"\afailure\x18\x01 \x01(\tR\afailure\"+\n" +
+	"\x11ReportPodsRequest\x12\x16\n" +
+	"\x06report\x18\x01 \x01(\fR\x06report\"\x14\n" +
+	"\x12ReportPodsResponse2\x93\x01\n" +
 	"\n" +
 	"Placements\x12:\n" +
-	"\x05Place\x12\x17.drover.v1.PlaceRequest\x1a\x18.drover.v1.PlaceResponseB5Z3github.com/drover-mesh/drover/agent/api/v1;droverv1b\x06proto3"
+	"\x05Place\x12\x17.drover.v1.PlaceRequest\x1a\x18.drover.v1.PlaceResponse\x12I\n" +
+	"\n" +
+	"ReportPods\x12\x1c.drover.v1.ReportPodsRequest\x1a\x1d.drover.v1.ReportPodsResponseB5Z3github.com/drover-mesh/drover/agent/api/v1;droverv1b\x06proto3"
 
 var (
 	file_placements_proto_rawDescOnce sync.Once
@@ -167,16 +253,20 @@ func file_placements_proto_rawDescGZIP() []byte {
 	return file_placements_proto_rawDescData
 }
 
-var file_placements_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_placements_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_placements_proto_goTypes = []any{
-	(*PlaceRequest)(nil),  // 0: drover.v1.PlaceRequest
-	(*PlaceResponse)(nil), // 1: drover.v1.PlaceResponse
+	(*PlaceRequest)(nil),       // 0: drover.v1.PlaceRequest
+	(*PlaceResponse)(nil),      // 1: drover.v1.PlaceResponse
+	(*ReportPodsRequest)(nil),  // 2: drover.v1.ReportPodsRequest
+	(*ReportPodsResponse)(nil), // 3: drover.v1.ReportPodsResponse
 }
 var file_placements_proto_depIdxs = []int32{
 	0, // 0: drover.v1.Placements.Place:input_type -> drover.v1.PlaceRequest
-	1, // 1: drover.v1.Placements.Place:output_type -> drover.v1.PlaceResponse
-	1, // [1:2] is the sub-list for method output_type
-	0, // [0:1] is the sub-list for method input_type
+	2, // 1: drover.v1.Placements.ReportPods:input_type -> drover.v1.ReportPodsRequest
+	1, // 2: drover.v1.Placements.Place:output_type -> drover.v1.PlaceResponse
+	3, // 3: drover.v1.Placements.ReportPods:output_type -> drover.v1.ReportPodsResponse
+	2, // [2:4] is the sub-list for method output_type
+	0, // [0:2] is the sub-list for method input_type
 	0, // [0:0] is the sub-list for extension type_name
 	0, // [0:0] is the sub-list for extension extendee
 	0, // [0:0] is the sub-list for field type_name
@@ -193,7 +283,7 @@ func file_placements_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_placements_proto_rawDesc), len(file_placements_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   2,
+			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

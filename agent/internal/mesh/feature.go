@@ -35,6 +35,7 @@ type Feature struct {
 	Members    cluster.Members
 	Readiness  func() cluster.Readiness
 	KnownPeers *cluster.KnownPeers
+	Reachable  *cluster.Reachability
 	Transport  *transport.Transport
 	Peers      *http.Client // for the control API of other nodes
 	Trust      *cluster.Trust
@@ -87,6 +88,10 @@ func New(ctx context.Context, env feature.Env, identity *transport.Identity, com
 		return "POST " + cluster.ForwardPath, cluster.ServeForwards(f.Quorum)
 	}}
 	f.AtStart.Run(enrolment.Run, f.Backups.Run,
+		func(ctx context.Context) { cluster.AnnounceLag(ctx, f.Quorum, f.Gossip) },
+		func(ctx context.Context) {
+			f.Reachable.Run(ctx, f.Transport, func() []cluster.Path { return f.Members.Paths(view()) }, f.Gossip.Watch(ctx))
+		},
 		func(ctx context.Context) { f.KnownPeers.Run(ctx, f.Quorum) },
 		func(ctx context.Context) { f.Trust.Persist(ctx, f.Quorum, f.Reader.CaughtUp()) })
 	return f, nil
@@ -112,9 +117,9 @@ func (f *Feature) connect(ctx context.Context, env feature.Env, identity *transp
 		return err
 	}
 	f.Members = cluster.Members{Self: c.Node, Gossip: f.Gossip}
-	f.Readiness = f.Members.Readiness
+	f.Readiness, f.Reachable = f.Members.Readiness, new(cluster.Reachability)
 	f.Transport, err = transport.Listen(transport.Config{
-		Addr: c.Address, Identity: identity, Resolve: f.Gossip.Addr, Registered: f.Trust.Registered, Admit: f.Guard.Open,
+		Addr: c.Address, Identity: identity, Resolve: f.Gossip.Addr, Registered: f.Trust.Registered, Admit: f.Guard.Open, Unreachable: f.Reachable.Check,
 		BulkRate: int64(c.BulkRate), Log: env.LogFor("transport"), Revoked: f.revocations.Reason, MemberKey: f.revocations.MemberKey,
 	})
 	if err != nil {
@@ -145,6 +150,8 @@ func (f *Feature) openQuorum(ctx context.Context, env feature.Env, committed fun
 		Server: c.Role == configs.Server, Bootstrap: servers, Peers: f.Members.Alive,
 		DeadAfter: time.Duration(c.DeadServerAfter), Lease: time.Duration(c.Lease), Clock: cluster.Clocks, Committed: committed,
 		Dial: streams.Dial, Listen: streams.Listen, Forward: cluster.Forwarder{Peers: f.Peers}.Forward, Guard: f.Guard, Log: log,
+		DialLarge: streams.DialLarge, ForwardLarge: cluster.NewForwarder(f.Transport.DialLarge).Forward,
+		ForwardLease: cluster.NewForwarder(f.Transport.Dial).Forward,
 		BeforePropose: func(ctx context.Context, q *quorum.Quorum, c state.Command) (func(), error) {
 			return records.BeforePropose(ctx, q, c)
 		},

@@ -38,7 +38,7 @@ func newStack(env feature.Env, m mesh.Feature) *stack {
 		Applied: func(err error) { s.servicesApplied(err, hasServiceTable) },
 	})
 	live := func(v state.View) catalog.Catalog { return s.catalog.Live(v, m.Gossip.Lost) }
-	resolver := &dns.Keeper{RunDir: env.Node.RunDir, Detach: env.Detach, State: m.LastKnown, Catalog: live, Log: env.Log}
+	resolver := &dns.Keeper{RunDir: env.Node.RunDir, Detach: env.Detach, State: m.LastKnown, Catalog: live, Lost: m.Gossip.Lost, Log: env.Log}
 	nameservers := podconfig.Nameservers()
 	policies := policy.New(policy.Config{Node: env.Node.Name, State: m.LastKnown, Catalog: &s.catalog, Resolvers: nameservers[:], Log: env.Log})
 	s.loops = append(s.loops, services.Run, resolver.Run, policies.Run)

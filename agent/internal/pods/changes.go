@@ -12,6 +12,7 @@ import (
 
 // watchExits signals each exit of a container until ctx ends.
 func watchExits(ctx context.Context, dir string, changed *task.Signal) error {
+	defer changed.Notify() // without a watch, each attempt stands in for it
 	w, err := fsnotify.NewWatcher()
 	if err != nil {
 		return err
@@ -35,20 +36,21 @@ func watchExits(ctx context.Context, dir string, changed *task.Signal) error {
 	}
 }
 
-// watchOwn signals the commits that change what a node has to run, until ctx ends. Pods that move count as absent, so that no loop
-// takes CPU time from a move's pause.
+// watchOwn signals the commits that change what a node has to run or to report, until ctx ends. Pods that move count as absent, so that
+// no loop takes CPU time from a move's pause.
 func watchOwn(ctx context.Context, mesh cluster.State, node string, changed *task.Signal) {
 	type duty struct {
-		uid               string
-		epoch             uint64
-		stopped, deleting bool
+		uid                      string
+		epoch                    uint64
+		stopped, deleting, ready bool
 	}
 	var known []duty
 	task.Loop{Wake: task.On(mesh.Watch(ctx))}.Run(ctx, func(context.Context) error {
 		var now []duty
-		for _, p := range mesh.View().PodsAt(node) {
+		v := mesh.View()
+		for _, p := range v.PodsAt(node) {
 			if p.Migration == "" {
-				now = append(now, duty{p.UID, p.Epoch, p.Stopped, p.Deleting})
+				now = append(now, duty{p.UID, p.Epoch, p.Stopped, p.Deleting, v.PodReady(p.UID)})
 			}
 		}
 		if !slices.Equal(now, known) {

@@ -2,6 +2,7 @@ package pods
 
 import (
 	"context"
+	"time"
 
 	"github.com/drover-mesh/drover/agent/internal/custody"
 	"github.com/drover-mesh/drover/agent/internal/driver/host"
@@ -47,7 +48,9 @@ func New(
 		return f
 	}
 
-	exits := task.Loop{Failed: task.LogOnce(env.Log.Warn, "cannot watch for exits, so restarts take up to a second longer; raise the fs.inotify limits")}
+	exits := task.Loop{
+		Every: time.Second, Failed: task.LogOnce(env.Log.Warn, "cannot watch for exits, so restarts take up to a second longer; raise the fs.inotify limits"),
+	}
 	f.WithState.Run(f.Probes.Run,
 		func(ctx context.Context) {
 			exits.Run(ctx, func(ctx context.Context) error { return watchExits(ctx, runtime.ExitDir(), f.Changed) })

@@ -71,10 +71,10 @@ func (all *Features) Work() feature.Work {
 // New mounts the routes of all features behind the guard, and binds the port for metrics. recent is the log for support bundles.
 func New(env feature.Env, stores storage.Stores, recent *support.Log, all *Features) (f Feature, err error) {
 	m := all.Mesh
-	reachable, alive := cluster.NewReachability(m.Transport, m.Members.Alive), watchdog.StatusCheck(env.Config.Socket)
+	alive := watchdog.StatusCheck(env.Config.Socket)
 	s := &Server{
 		Node: env.Node, Quorum: m.Quorum, LastKnown: m.LastKnown, Reader: m.Reader, Proposer: m.Proposer, Members: m.Members, Transport: m.Transport,
-		Peers: m.Peers, Trust: m.Trust, Audit: m.Audit, RunningDrill: all.Drills.Service.Running, Backend: newBackend(env, stores, recent, reachable, all), Log: env.Log,
+		Peers: m.Peers, Trust: m.Trust, Audit: m.Audit, RunningDrill: all.Drills.Service.Running, Backend: newBackend(env, stores, recent, all), Log: env.Log,
 	}
 	forUsers, forNodes := s.mount(all.Work())
 	if err := checkMounted(forNodes, env.Kubernetes); err != nil {
@@ -103,7 +103,7 @@ func New(env feature.Env, stores storage.Stores, recent *support.Log, all *Featu
 	f.AtStart.First(func(ctx context.Context) {
 		m.Transport.HandleUsers(func(conn *transport.UserSession) { sessions.Serve(ctx, conn) })
 	})
-	f.AtStart.Run(reachable.Run, func(ctx context.Context) { watchdog.Run(ctx, alive, env.LogFor("watchdog")) })
+	f.AtStart.Run(func(ctx context.Context) { watchdog.Run(ctx, alive, env.LogFor("watchdog")) })
 	f.AtStart.RunOrFail(scrapes.Run)
 	f.AtStart.RunOrFail(func(ctx context.Context) error {
 		return api.Serve(ctx, m.Transport.Listener(transport.API), forNodes, env.Log)
@@ -115,11 +115,11 @@ func New(env feature.Env, stores storage.Stores, recent *support.Log, all *Featu
 }
 
 // newBackend joins the services that [api.NewHandler] mounts, because it forwards their requests between nodes.
-func newBackend(env feature.Env, stores storage.Stores, recent *support.Log, reachable *cluster.Reachability, all *Features) control.Backend {
+func newBackend(env feature.Env, stores storage.Stores, recent *support.Log, all *Features) control.Backend {
 	n, m, podAPI, migrations := env.Node, all.Mesh, all.Workloads.Pods, all.Moves.Migrations
 	nodes := &control.Nodes{
 		Node: n, Drainer: all.Placement.Drainer, Gossip: m.Gossip, Migrations: migrations, Pods: podAPI, Proposer: m.Proposer, Quorum: m.Quorum, State: m.LastKnown,
-		Reachable: reachable, Reader: m.Reader, Readiness: m.Readiness, Measurer: all.Measure.Measurer, Transport: m.Transport,
+		Reachable: all.Mesh.Reachable, Reader: m.Reader, Readiness: m.Readiness, Measurer: all.Measure.Measurer, Transport: m.Transport,
 	}
 	return control.Backend{
 		Nodes: nodes, Pods: podAPI, Migrations: migrations, Drainer: all.Placement.Drainer, Scrubber: all.Failover.Scrubber, Meter: all.Measure.Meter,

@@ -10,6 +10,7 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/node/events"
+	"github.com/drover-mesh/drover/internal/progress"
 	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 )
@@ -50,6 +51,8 @@ type Controller struct {
 	Measurer  *cluster.Measurer
 	Events    *events.Log
 	Log       *slog.Logger
+
+	reports *reports
 }
 
 // Run returns when ctx has ended and all calls to nodes have returned.
@@ -65,7 +68,7 @@ func (c *Controller) leads() bool { return c.State.Leader() == c.Node }
 
 // commit returns once the view has the command. A refusal is an error.
 func (c *Controller) commit(ctx context.Context, command state.Command) error {
-	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
+	ctx, cancel := progress.WithTimeout(ctx, commitTimeout)
 	defer cancel()
 	r, err := c.State.Propose(ctx, command)
 	if err != nil {

@@ -1,6 +1,8 @@
 package workloads
 
 import (
+	"context"
+
 	"github.com/drover-mesh/drover/agent/internal/custody"
 	"github.com/drover-mesh/drover/agent/internal/failover"
 	"github.com/drover-mesh/drover/agent/internal/feature"
@@ -30,16 +32,25 @@ func New(env feature.Env, m mesh.Feature, keys trust.Feature, measured measure.F
 		Node: env.Node, Runtime: local.Runtime, Fence: keep.Fence, Owner: keep.Owner, Probes: local.Probes, Proposer: m.Proposer, State: m.LastKnown, Reader: m.Reader,
 		Readiness: m.Readiness, Measurer: measured.Measurer, Recovery: saved.Recovery, Standbys: saved.Standbys, Supervisor: local.Supervisor, Teardown: keep.Teardown,
 	}
-	nodes := Peers{Node: self, Client: m.Peers, PlaceHere: local.Supervisor.Place, ListHere: f.Pods.ListPods}
+	received := new(reports)
+	nodes := Peers{
+		Node: self, Client: m.Peers, PlaceHere: local.Supervisor.Place, ListHere: f.Pods.ListPods,
+		Reported: func(ctx context.Context, node string, report []byte) error {
+			return received.put(ctx, m.Quorum.View(), node, report)
+		},
+	}
 	controller := &Controller{
 		Node: self, State: m.Quorum, Nodes: nodes, Readiness: m.Readiness, Measurer: measured.Measurer, Events: env.Events, Log: env.LogFor("workloads"),
+		reports: received,
 	}
 
 	f.PeerAPI = []feature.Route{nodes.Handler}
 	f.CaughtUp.Run(controller.Run)
 	if !env.Kubernetes {
 		proposer := &cluster.Proposer{State: offline.Local{Mesh: m.LastKnown}, Log: env.Log}
-		readiness := &probe.Reporter{Node: self, Proposer: proposer, ListPods: f.Pods.ListPods, Changed: local.Changed, Log: env.Log}
+		changes := &reporter{node: self, state: m.Quorum, send: nodes.report}
+		f.CaughtUp.Run(changes.run)
+		readiness := &probe.Reporter{Node: self, Proposer: proposer, ListPods: f.Pods.ListPods, Listed: changes.note, Changed: local.Changed, Log: env.Log}
 		f.WithState.First(readiness.Report)
 		f.WithState.Run(readiness.Run)
 	}

@@ -31,7 +31,7 @@ type meshSide struct {
 
 func newMeshSide(t *testing.T, s *scenario) *meshSide {
 	m := &meshSide{simMesh: newMesh(t, 0), scenario: s, seen: observations{now: time.Now()}, states: map[string]string{}}
-	m.controller = &Controller{Node: "ams", State: m, Nodes: m, Readiness: m.readiness, Log: slog.New(slog.DiscardHandler)}
+	m.controller = &Controller{Node: "ams", State: m, Nodes: m, Readiness: m.readiness, reports: new(reports), Log: slog.New(slog.DiscardHandler)}
 	m.must(state.RaiseFeatureLevel{Level: state.LevelWorkloads})
 	for name, site := range s.sites {
 		m.must(state.RegisterNode{Node: state.Node{

@@ -11,27 +11,26 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// idleInterval is how often nodes are asked while all workloads are ready.
+// idleInterval is the longest time between two passes. Agents below [state.LevelWorkloads] don't report changes.
 const idleInterval = 5 * time.Second
 
 // runWorkloads is the workload controller.
 func (c *Controller) runWorkloads(ctx context.Context) {
 	var seen observations
 	var last time.Time // the end of the last pass that had workloads
-	task.Loop{Wake: task.On(c.State.Watch(ctx))}.RunTimed(ctx, func(ctx context.Context) (time.Duration, error) {
+	task.Loop{Wake: task.On(c.State.Watch(ctx), c.reports.changed.Watch(ctx))}.RunTimed(ctx, func(ctx context.Context) (time.Duration, error) {
 		if !task.Sleep(ctx, pollInterval-time.Since(last)) {
 			return 0, nil
 		}
-		all := workloadsOf(c.State.View())
+		var all []state.Object
+		if c.leads() { // a new leader commits its term
+			all = workloadsOf(c.State.View())
+		}
 		if len(all) == 0 {
 			seen = observations{}
 			return 0, nil
 		}
 		defer func() { last = time.Now() }()
-		if !c.leads() {
-			seen = observations{}
-			return pollInterval, nil
-		}
 		seen = c.observe(ctx, all, seen, time.Now())
 		c.reconcile(ctx, seen)
 		if slices.ContainsFunc(all, func(o state.Object) bool { return o.Status.Phase != Ready && !finished(o) }) {

@@ -73,7 +73,7 @@ func (m *simMesh) start() (stop func()) {
 	ctx, cancel := context.WithCancel(m.t.Context())
 	tasks := task.NewGroup(ctx)
 	for _, n := range m.View().Nodes() {
-		tasks.Go((&Controller{Node: n.Name, State: m, Nodes: m, Readiness: m.readiness, Log: slog.New(slog.DiscardHandler)}).Run)
+		tasks.Go((&Controller{Node: n.Name, State: m, Nodes: m, Readiness: m.readiness, reports: new(reports), Log: slog.New(slog.DiscardHandler)}).Run)
 	}
 	tasks.Go(func(ctx context.Context) {
 		for task.Sleep(ctx, 3*time.Second) {
@@ -118,7 +118,11 @@ func (m *simMesh) readiness() (ready cluster.Readiness) {
 }
 
 func (m *simMesh) cutOff(nodes ...string) { m.locked(func() { m.down = nodes }) }
-func (m *simMesh) elect(name string)      { m.locked(func() { m.leader = name }) }
+
+func (m *simMesh) elect(name string) {
+	m.locked(func() { m.leader = name })
+	m.must(state.Reign{Server: name, Term: m.View().Reign().Term + 1, Lease: state.DefaultLease})
+}
 
 func (m *simMesh) Place(ctx context.Context, at string, o state.Object, prepareOnly bool) error {
 	m.locked(func() { m.fetches++ })

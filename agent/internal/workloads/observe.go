@@ -3,6 +3,7 @@ package workloads
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -38,10 +39,30 @@ func (s observations) lost(node string) bool {
 	return s.down(node) && s.now.Sub(s.downSince[node]) >= lostAfter
 }
 
-// observe asks the nodes that have pods of these workloads.
+// observe finds out about the pods of these workloads. It asks a node only if its report is out of date, or before a workload with
+// a pod there is changed: a node that has just died has reported nothing.
 func (c *Controller) observe(ctx context.Context, workloads []state.Object, last observations, now time.Time) observations {
-	v, ready := c.State.View(), c.Readiness()
-	s := observations{now: now, pods: map[string]report{}, downSince: map[string]time.Time{}}
+	v := c.State.View()
+	listed, reported := map[string][]api.Pod{}, map[string]bool{}
+	unreported := hostsOf(v, workloads)
+	for node := range unreported {
+		if pods, ok := c.reports.of(v, node); ok {
+			listed[node], reported[node] = pods, true
+			delete(unreported, node)
+		}
+	}
+	s := c.ask(ctx, v, unreported, listed, last, now)
+	confirm := hostsOf(v, slices.DeleteFunc(slices.Clone(workloads), func(o state.Object) bool {
+		changes := plan(v, o, s).changes
+		return len(changes.Put)+len(changes.Delete) == 0
+	}))
+	if maps.DeleteFunc(confirm, func(node string, _ bool) bool { return !reported[node] }); len(confirm) == 0 {
+		return s
+	}
+	return c.ask(ctx, v, confirm, listed, last, now)
+}
+
+func hostsOf(v state.View, workloads []state.Object) map[string]bool {
 	hosts := map[string]bool{}
 	for _, w := range workloads {
 		for _, o := range v.ObjectsOwnedBy(w.Key()) {
@@ -50,16 +71,34 @@ func (c *Controller) observe(ctx context.Context, workloads []state.Object, last
 			}
 		}
 	}
+	return hosts
+}
+
+// ask adds the pods of hosts to listed, and returns the observations of all listed pods.
+func (c *Controller) ask(ctx context.Context, v state.View, hosts map[string]bool, listed map[string][]api.Pod, last observations, now time.Time) observations {
+	s, ready := observations{now: now, pods: map[string]report{}, downSince: map[string]time.Time{}}, c.Readiness()
 	var up []string
 	for _, n := range v.Nodes() {
 		if ready(n.Name) != "" {
 			s.downSince[n.Name] = cmp.Or(last.downSince[n.Name], s.now)
+			delete(listed, n.Name)
 		} else if hosts[n.Name] {
 			up = append(up, n.Name)
 		}
 	}
-	answers := task.AskAll(ctx, up, task.Bounds{Timeout: askTimeout}, c.Nodes.Pods).Values() // the status names a node that gives no answer
-	for _, p := range slices.Concat(answers...) {
+	for _, a := range task.AskAll(ctx, up, task.Bounds{Timeout: askTimeout}, c.Nodes.Pods) { // the status names a node that gives no answer
+		listed[a.Node] = a.Value
+		c.reports.doubt(a.Node, a.Err != nil)
+	}
+	var pods []api.Pod
+	for node, all := range listed {
+		for _, p := range all {
+			if placed, _ := v.PodByUID(p.UID); placed.Node == node { // a node speaks only for its own
+				pods = append(pods, p)
+			}
+		}
+	}
+	for _, p := range pods {
 		r, before := report{Pod: p}, last.pods[p.UID]
 		switch {
 		case p.Phase == api.PodMigrating && !before.readySince.IsZero(): // probes pause during a move

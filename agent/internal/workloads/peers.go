@@ -15,7 +15,10 @@ import (
 )
 
 // maxMessage limits a request or response of the Placements service, in bytes.
-const maxMessage = 16 << 10
+const maxMessage = maxReport + 16<<10
+
+// maxReport holds about a thousand pods.
+const maxReport = 512 << 10
 
 // Peers carries the controllers' requests to nodes, and serves them on this one.
 type Peers struct {
@@ -24,6 +27,8 @@ type Peers struct {
 	// PlaceHere and ListHere act on this node.
 	PlaceHere func(ctx context.Context, pod string, version state.ObjectVersion, prepareOnly bool) error
 	ListHere  func(ctx context.Context, local bool) ([]api.Pod, error)
+	// Reported takes the report of a node.
+	Reported func(ctx context.Context, node string, report []byte) error
 }
 
 // Place has a node create the pod of a Pod object, or only fetch its images.
@@ -47,6 +52,15 @@ func (p Peers) Pods(ctx context.Context, node string) ([]api.Pod, error) {
 	return api.NewPeerClient(p.Client, p.Node, node).ListPods(ctx, true)
 }
 
+func (p Peers) report(ctx context.Context, leader string, report []byte) error {
+	if leader == p.Node {
+		return p.Reported(ctx, p.Node, report)
+	}
+	client := droverv1connect.NewPlacementsClient(p.Client, "http://"+leader, connect.WithReadMaxBytes(maxMessage))
+	_, err := client.ReportPods(ctx, &droverv1.ReportPodsRequest{Report: report})
+	return err
+}
+
 // Handler serves other nodes.
 func (p Peers) Handler(options ...connect.HandlerOption) (path string, h http.Handler) {
 	return droverv1connect.NewPlacementsHandler(placements{p}, connect.WithHandlerOptions(options...), connect.WithReadMaxBytes(maxMessage))
@@ -66,4 +80,9 @@ func (h placements) Place(ctx context.Context, req *droverv1.PlaceRequest) (*dro
 		resp.Failure = events.Clip(why)
 	}
 	return resp, nil
+}
+
+// ReportPods implements [droverv1connect.PlacementsHandler].
+func (h placements) ReportPods(ctx context.Context, req *droverv1.ReportPodsRequest) (*droverv1.ReportPodsResponse, error) {
+	return new(droverv1.ReportPodsResponse), h.peers.Reported(ctx, api.PeerOf(ctx), req.GetReport())
 }

@@ -72,7 +72,7 @@ func (p *placer) run(ctx context.Context) {
 // pass starts the steps that are due. It returns the time until the next pass, or 0 if only a commit can bring new work.
 func (p *placer) pass(ctx context.Context) time.Duration {
 	v := p.State.View()
-	if p.active = p.active || len(p.running) > 0 || len(v.Objects(state.ObjectPod)) > 0; !p.active {
+	if p.active = p.active || len(p.running) > 0 || p.leads() && len(v.Objects(state.ObjectPod)) > 0; !p.active {
 		return 0
 	}
 	ready := p.Readiness()
@@ -85,6 +85,7 @@ func (p *placer) pass(ctx context.Context) time.Duration {
 		p.queue = nil
 		clear(p.attempts)
 		maps.DeleteFunc(p.reserved, func(name string, _ state.Pod) bool { return p.running[name] == nil })
+		p.active = false
 		return pollInterval
 	}
 	delay := scanInterval

@@ -35,12 +35,16 @@ const (
 const (
 	// PlacementsPlaceProcedure is the fully-qualified name of the Placements's Place RPC.
 	PlacementsPlaceProcedure = "/drover.v1.Placements/Place"
+	// PlacementsReportPodsProcedure is the fully-qualified name of the Placements's ReportPods RPC.
+	PlacementsReportPodsProcedure = "/drover.v1.Placements/ReportPods"
 )
 
 // PlacementsClient is a client for the drover.v1.Placements service.
 type PlacementsClient interface {
 	// Place fetches the images of an applied pod, and creates the pod on the asked node.
 	Place(context.Context, *v1.PlaceRequest) (*v1.PlaceResponse, error)
+	// ReportPods tells the leader of a change in the calling node's applied pods.
+	ReportPods(context.Context, *v1.ReportPodsRequest) (*v1.ReportPodsResponse, error)
 }
 
 // NewPlacementsClient constructs a client for the drover.v1.Placements service. By default, it uses
@@ -60,12 +64,19 @@ func NewPlacementsClient(httpClient connect.HTTPClient, baseURL string, opts ...
 			connect.WithSchema(placementsMethods.ByName("Place")),
 			connect.WithClientOptions(opts...),
 		),
+		reportPods: connect.NewClient[v1.ReportPodsRequest, v1.ReportPodsResponse](
+			httpClient,
+			baseURL+PlacementsReportPodsProcedure,
+			connect.WithSchema(placementsMethods.ByName("ReportPods")),
+			connect.WithClientOptions(opts...),
+		),
 	}
 }
 
 // placementsClient implements PlacementsClient.
 type placementsClient struct {
-	place *connect.Client[v1.PlaceRequest, v1.PlaceResponse]
+	place      *connect.Client[v1.PlaceRequest, v1.PlaceResponse]
+	reportPods *connect.Client[v1.ReportPodsRequest, v1.ReportPodsResponse]
 }
 
 // Place calls drover.v1.Placements.Place.
@@ -77,10 +88,21 @@ func (c *placementsClient) Place(ctx context.Context, req *v1.PlaceRequest) (*v1
 	return nil, err
 }
 
+// ReportPods calls drover.v1.Placements.ReportPods.
+func (c *placementsClient) ReportPods(ctx context.Context, req *v1.ReportPodsRequest) (*v1.ReportPodsResponse, error) {
+	response, err := c.reportPods.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
 // PlacementsHandler is an implementation of the drover.v1.Placements service.
 type PlacementsHandler interface {
 	// Place fetches the images of an applied pod, and creates the pod on the asked node.
 	Place(context.Context, *v1.PlaceRequest) (*v1.PlaceResponse, error)
+	// ReportPods tells the leader of a change in the calling node's applied pods.
+	ReportPods(context.Context, *v1.ReportPodsRequest) (*v1.ReportPodsResponse, error)
 }
 
 // NewPlacementsHandler builds an HTTP handler from the service implementation. It returns the path
@@ -96,10 +118,18 @@ func NewPlacementsHandler(svc PlacementsHandler, opts ...connect.HandlerOption) 
 		connect.WithSchema(placementsMethods.ByName("Place")),
 		connect.WithHandlerOptions(opts...),
 	)
+	placementsReportPodsHandler := connect.NewUnaryHandlerSimple(
+		PlacementsReportPodsProcedure,
+		svc.ReportPods,
+		connect.WithSchema(placementsMethods.ByName("ReportPods")),
+		connect.WithHandlerOptions(opts...),
+	)
 	return "/drover.v1.Placements/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case PlacementsPlaceProcedure:
 			placementsPlaceHandler.ServeHTTP(w, r)
+		case PlacementsReportPodsProcedure:
+			placementsReportPodsHandler.ServeHTTP(w, r)
 		default:
 			http.NotFound(w, r)
 		}
@@ -111,4 +141,8 @@ type UnimplementedPlacementsHandler struct{}
 
 func (UnimplementedPlacementsHandler) Place(context.Context, *v1.PlaceRequest) (*v1.PlaceResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("drover.v1.Placements.Place is not implemented"))
+}
+
+func (UnimplementedPlacementsHandler) ReportPods(context.Context, *v1.ReportPodsRequest) (*v1.ReportPodsResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("drover.v1.Placements.ReportPods is not implemented"))
 }

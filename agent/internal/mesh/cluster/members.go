@@ -1,6 +1,10 @@
 package cluster
 
-import "github.com/drover-mesh/drover/agent/gossip"
+import (
+	"github.com/drover-mesh/drover/agent/gossip"
+	"github.com/drover-mesh/drover/state"
+	"github.com/drover-mesh/drover/state/quorum"
+)
 
 // Members reports which nodes gossip considers alive.
 type Members struct {
@@ -18,19 +22,31 @@ func (m Members) Alive() (names []string) {
 	return names
 }
 
+// Paths returns the paths to the other nodes that are alive. Any server may be the next leader.
+func (m Members) Paths(v state.View) (paths []Path) {
+	for _, member := range m.Gossip.Members() {
+		if n, _ := v.Node(member.Node); member.State == gossip.Alive && member.Node != m.Self {
+			paths = append(paths, Path{Node: member.Node, Needed: n.Server, Suspect: quorum.Lag(member.Lag) == quorum.Detached})
+		}
+	}
+	return paths
+}
+
 // Readiness returns a snapshot of which nodes can take a pod.
 func (m Members) Readiness() Readiness {
-	states := map[string]gossip.State{}
+	members := map[string]gossip.Member{}
 	for _, member := range m.Gossip.Members() {
-		states[member.Node] = member.State
+		members[member.Node] = member
 	}
 	return func(node string) string {
-		switch s, ok := states[node]; {
-		case node == m.Self, s == gossip.Alive:
+		switch member, ok := members[node]; {
+		case LagOf(member, "") == quorum.Behind:
+			return "it is catching up with the mesh"
+		case node == m.Self, member.State == gossip.Alive:
 			return ""
 		case !ok:
 			return "nothing has been heard of it since the agent of " + m.Self + " started"
-		case s == gossip.Left:
+		case member.State == gossip.Left:
 			return "its agent has stopped"
 		}
 		return "it does not answer"

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/internal/progress"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -17,15 +18,15 @@ type Proposer struct {
 	Log   *slog.Logger
 }
 
-// proposeTimeout is how long a user's request waits for a commit: enough for an election and several round trips.
+// proposeTimeout is how long a user's request waits for a commit that makes no progress: enough for an election and several round trips.
 const proposeTimeout = 15 * time.Second
 
 // Propose proposes a command for a user's request, and waits for the result.
 func (p *Proposer) Propose(ctx context.Context, what string, c state.Command) (state.Result, error) {
-	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
+	ctx, cancel := progress.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
 	r, err := p.State.Propose(ctx, c)
-	return r, noQuorum(what, err, ". It may still agree later: see drover pod ls")
+	return r, noQuorum(ctx, what, err, ". It may still agree later: see drover pod ls")
 }
 
 // ProposeAndSync is Propose, but also waits until this node's view includes the command. A follower gets the result before
@@ -44,14 +45,14 @@ func (p *Proposer) ProposeAndSync(ctx context.Context, what string, c state.Comm
 
 // Sync waits until this node's view is current. Call it before refusing a request because of the view.
 func (p *Proposer) Sync(ctx context.Context, what string) error {
-	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
+	ctx, cancel := progress.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
-	return noQuorum(what, p.State.Sync(ctx), "")
+	return noQuorum(ctx, what, p.State.Sync(ctx), "")
 }
 
 // noQuorum converts a failed wait for the mesh to an API error. more is appended to the fix.
-func noQuorum(what string, err error, more string) error {
-	if errors.Is(err, context.DeadlineExceeded) {
+func noQuorum(ctx context.Context, what string, err error, more string) error {
+	if errors.Is(err, context.DeadlineExceeded) || err != nil && errors.Is(context.Cause(ctx), context.DeadlineExceeded) {
 		err = fmt.Errorf("the mesh has not agreed within %s", proposeTimeout)
 	}
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 	"net/http"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/internal/progress"
 	"github.com/drover-mesh/drover/state/quorum"
 	"github.com/drover-mesh/drover/transport"
 )
@@ -20,6 +21,11 @@ type RaftStreams struct{ Transport *transport.Transport }
 // Dial opens a stream to a node.
 func (s RaftStreams) Dial(ctx context.Context, node string, k quorum.Kind) (net.Conn, error) {
 	return s.Transport.Dial(ctx, node, StreamKind(k))
+}
+
+// DialLarge opens a stream for much data.
+func (s RaftStreams) DialLarge(ctx context.Context, node string, k quorum.Kind) (net.Conn, error) {
+	return s.Transport.DialLarge(ctx, node, StreamKind(k))
 }
 
 // Listen returns the listener for one kind of stream.
@@ -43,13 +49,19 @@ const (
 // Forwarder forwards quorum requests to other nodes.
 type Forwarder struct{ Peers *http.Client }
 
+// NewForwarder returns a forwarder with streams of its own. dial is a method of the transport.
+func NewForwarder(dial func(context.Context, string, transport.Kind) (*transport.Conn, error)) Forwarder {
+	return Forwarder{api.PeerClient(func(ctx context.Context, node string) (net.Conn, error) { return dial(ctx, node, transport.API) })}
+}
+
 // Forward sends a request to a node and returns its response.
 func (f Forwarder) Forward(ctx context.Context, node string, data []byte) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+node+ForwardPath, bytes.NewReader(data))
 	if err != nil {
 		return nil, errors.Join(quorum.ErrNotProposed, err)
 	}
-	resp, err := f.Peers.Do(req)
+	req.Body = io.NopCloser(progress.Reader(ctx, req.Body))
+	resp, err := f.Peers.Do(progress.Follow(req))
 	if errors.Is(err, transport.ErrUnreachable) {
 		return nil, errors.Join(quorum.ErrNotProposed, err)
 	}
@@ -57,7 +69,7 @@ func (f Forwarder) Forward(ctx context.Context, node string, data []byte) ([]byt
 		return nil, err
 	}
 	defer resp.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(resp.Body, maxForward))
+	body, err := io.ReadAll(io.LimitReader(progress.Reader(ctx, resp.Body), maxForward))
 	if err != nil {
 		return nil, err
 	}
@@ -70,10 +82,13 @@ func (f Forwarder) Forward(ctx context.Context, node string, data []byte) ([]byt
 // ServeForwards handles the requests that a [Forwarder] sends.
 func ServeForwards(q *quorum.Quorum) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		data, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxForward))
-		if err == nil {
-			data, err = q.HandleForwardFrom(r.Context(), api.PeerOf(r.Context()), data)
-		}
+		var data []byte
+		var err error
+		progress.Serve(w, r, func(ctx context.Context) {
+			if data, err = io.ReadAll(progress.Reader(ctx, io.LimitReader(r.Body, maxForward))); err == nil {
+				data, err = q.HandleForwardFrom(ctx, api.PeerOf(ctx), data) // it refuses a request of that size
+			}
+		})
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			return

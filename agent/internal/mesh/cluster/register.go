@@ -6,6 +6,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/configs"
+	"github.com/drover-mesh/drover/internal/progress"
 	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 )
@@ -13,7 +14,7 @@ import (
 // retryDelay is the pause before a failed proposal is repeated.
 const retryDelay = time.Second
 
-// proposeAttempt is how long one attempt lasts. The agent then logs the failure and tries again.
+// proposeAttempt is how long one attempt may make no progress. The agent then logs the failure and tries again.
 const proposeAttempt = 5 * time.Second
 
 // introduction returns the first commands of a node: its mesh settings, and its own registration.
@@ -32,7 +33,7 @@ func introduction(c configs.Config, self state.Node, meshID string) []state.Comm
 // Insist proposes a command until it is committed. It returns false if ctx ends first.
 func (p *Proposer) Insist(ctx context.Context, c state.Command) bool {
 	for {
-		attempt, cancel := context.WithTimeout(ctx, proposeAttempt)
+		attempt, cancel := progress.WithTimeout(ctx, proposeAttempt)
 		r, err := p.State.Propose(attempt, c)
 		cancel()
 		switch {

@@ -42,11 +42,13 @@ type Keeper struct {
 	Detach  []string // the command prefix that lets the process outlive the agent
 	State   follow.State
 	Catalog func(state.View) catalog.Catalog
+	Lost    func(node string) bool // what Catalog depends on besides the view; may be nil
 	Log     *slog.Logger
 
 	sockets []*os.File // kept open, so that queries wait during a restart
 	child   *child
 	wanted  cluster.Memo[bool]
+	config  cluster.Memo[*Config]
 	exits   chan struct{}
 	loop    atomic.Pointer[follow.Loop[*Config]] // set by Run
 }
@@ -110,6 +112,11 @@ func (k *Keeper) plan(v state.View) *Config {
 	if _, err := os.Stat(lockIn(k.RunDir)); err != nil && !k.wanted.Of(v, wanted) { // once started, it must not go stale
 		return nil
 	}
+	lost := slices.DeleteFunc(v.Nodes(), func(n state.Node) bool { return k.Lost == nil || !k.Lost(n.Name) })
+	return k.config.With(v, lost, k.configOf)
+}
+
+func (k *Keeper) configOf(v state.View) *Config {
 	c := &Config{PodCIDRs: []netip.Prefix{v.PodCIDR()}, Records: recordsOf(k.Catalog(v))}
 	if v.PodCIDR6().IsValid() {
 		c.PodCIDRs = append(c.PodCIDRs, v.PodCIDR6())

@@ -79,7 +79,8 @@ func (c *Carrier) Sweeper(log *slog.Logger) *follow.Loop[map[netip.Addr]incarnat
 	}
 	var last cluster.Memo[map[netip.Addr]incarnation]
 	plan := func(v state.View) map[netip.Addr]incarnation { return last.Of(v, incarnations) }
-	return &follow.Loop[map[netip.Addr]incarnation]{Name: "anchors", State: c.State, Plan: plan, Apply: sweep, Log: log}
+	swept := func(map[netip.Addr]incarnation) bool { return true }
+	return &follow.Loop[map[netip.Addr]incarnation]{Name: "anchors", State: c.State, Plan: plan, Apply: sweep, Intact: swept, Log: log}
 }
 
 func incarnations(v state.View) map[netip.Addr]incarnation {

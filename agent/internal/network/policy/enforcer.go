@@ -10,6 +10,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/labels"
 
+	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/network/catalog"
 	"github.com/drover-mesh/drover/agent/internal/network/follow"
 	"github.com/drover-mesh/drover/agent/internal/sys/nft"
@@ -50,8 +51,9 @@ type plan struct {
 // New returns an Enforcer. It changes nothing on the host yet.
 func New(c Config) *Enforcer {
 	e := &Enforcer{cfg: c}
+	var last cluster.Memo[plan]
 	e.Loop = follow.Loop[plan]{
-		Name: "NetworkPolicies", State: c.State, Log: c.Log, Plan: e.plan, Apply: e.apply,
+		Name: "NetworkPolicies", State: c.State, Log: c.Log, Plan: func(v state.View) plan { return last.Of(v, e.plan) }, Apply: e.apply,
 		Intact: func(plan) bool { return e.stamp.Matches(c.NetNS, Table) },
 	}
 	return e

@@ -54,6 +54,7 @@ func reconcile(ctx context.Context, node string, mesh cluster.State, r dataPlane
 
 // Apply sets a node's routes and tunnels once, from a view of the state.
 func (r *Router) Apply(ctx context.Context, node string, v state.View) error {
+	r.checks.forget()
 	return r.apply(ctx, planOf(node, v))
 }
 
@@ -62,6 +63,9 @@ func (r *Router) Run(ctx context.Context, node string, mesh cluster.State, log *
 	var tending sync.WaitGroup
 	defer tending.Wait()
 	tending.Go(func() { r.tendRemnants(ctx, mesh, log) })
+	if stop, err := r.checks.listen(); err == nil { // else every check is made
+		defer stop()
+	}
 	reconcile(ctx, node, mesh, r, log)
 }
 

@@ -21,6 +21,7 @@ type Router struct {
 	*route.Router
 	Tunnels *tunnel.Tunnels // carry the overlay; nil without encryption
 	hooks   Hooks
+	checks  routeChecks
 	first   sync.Once
 	ready   chan struct{} // closed by the first Set
 }
@@ -85,11 +86,11 @@ func (r *Router) attach(ctx context.Context, s state.Pod, hold bool) (netns stri
 // apply sets the tunnels and routes of a plan.
 func (r *Router) apply(ctx context.Context, p plan) error {
 	if r.Tunnels == nil {
-		return r.Set(ctx, p.routes)
+		return r.checks.set(ctx, p.routes, r.Set)
 	}
 	var err error
 	p.routes.Tunnels, err = r.setTunnels(ctx, p.tunnels)
-	return errors.Join(err, r.Set(ctx, p.routes))
+	return errors.Join(err, r.checks.set(ctx, p.routes, r.Set))
 }
 
 // setTunnels configures the tunnels, and returns the device for each peer.
@@ -102,7 +103,7 @@ func (r *Router) setTunnels(ctx context.Context, peers []tunnel.Peer) (map[strin
 }
 
 func (r *Router) afterFlush(ctx context.Context) {
-	if r.hooks.AfterFlush != nil {
+	if r.checks.forget(); r.hooks.AfterFlush != nil {
 		r.hooks.AfterFlush(ctx)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/drover-mesh/drover/agent/gossip"
+	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/network/catalog"
 	"github.com/drover-mesh/drover/state"
 )
@@ -26,21 +27,29 @@ type planner struct {
 	distance map[string]time.Duration
 	dead     map[string]bool
 	level    state.FeatureLevel
+	hosts    cluster.Memo[[]state.Node]
+	last     cluster.Memo[Plan]
 }
 
 func (p *planner) plan(v state.View) Plan {
+	hosts := p.hosts.Of(v, func(v state.View) []state.Node {
+		return slices.DeleteFunc(v.Nodes(), func(n state.Node) bool { return n.Kubernetes != nil })
+	})
+	p.level = v.FeatureLevel()
+	p.observe(hosts)
+	return p.last.With(v, []any{p.distance, p.dead}, func(v state.View) Plan { return p.build(v, hosts) })
+}
+
+func (p *planner) build(v state.View, hosts []state.Node) Plan {
 	self, registered := v.Node(p.Node)
 	ranges := catalog.Ranges(v)
 	if !registered || len(ranges) == 0 {
 		return Plan{}
 	}
 	plan := Plan{layout: layout{self.Addr.Addr(), v.PodCIDR(), ranges}, frontends: map[frontend]backends{}}
-	hosts := slices.DeleteFunc(v.Nodes(), func(n state.Node) bool { return n.Kubernetes != nil })
 	for _, n := range hosts {
 		plan.nodes = append(plan.nodes, n.Addr.Addr())
 	}
-	p.level = v.FeatureLevel()
-	p.observe(hosts)
 	for _, s := range p.Catalog.Of(v).Services {
 		if s.ClusterIP.IsValid() {
 			for _, port := range s.Ports {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -73,6 +74,9 @@ func (m *Manager) Run(ctx context.Context) {
 	task.Loop{Wake: task.On(m.Changed.Watch(ctx)), Rest: pollInterval}.RunTimed(ctx, func(ctx context.Context) (again time.Duration, _ error) {
 		want := map[string]bool{}
 		for _, s := range m.State.View().PodsAt(m.Node) {
+			if !m.mayHaveProbes(s) {
+				continue
+			}
 			again = pollInterval
 			if _, ok := m.Owner.Owns(s); ok && !s.Deleting && !s.Stopped {
 				m.sync(ctx, s, want)
@@ -83,6 +87,11 @@ func (m *Manager) Run(ctx context.Context) {
 		return again, nil
 	})
 	m.stopWorkers(func(string, *target) bool { return true })
+}
+
+func (m *Manager) mayHaveProbes(s state.Pod) bool {
+	spec, err := m.Runtime.Spec(s.UID)
+	return err != nil || slices.ContainsFunc(s.Containers, func(c state.Container) bool { return spec.Probes(c.Name) != pod.Probes{} })
 }
 
 // sync starts a worker for each running container of a pod that has probes and no current worker. It adds them to want.

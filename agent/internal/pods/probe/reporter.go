@@ -26,17 +26,20 @@ type Reporter struct {
 	Node     string
 	Proposer *cluster.Proposer
 	ListPods func(ctx context.Context, local bool) ([]api.Pod, error)
-	Changed  *task.Signal
-	Log      *slog.Logger
+	// Listed, if set, gets each list of the pods, and the view from before it.
+	Listed  func(state.View, []api.Pod)
+	Changed *task.Signal
+	Log     *slog.Logger
 
 	restarts map[string]int // by UID, as of the last successful report
 	failing  bool
+	steady   bool // the next change of any pod will have a signal
 }
 
 // Run reports until ctx ends.
 func (r *Reporter) Run(ctx context.Context) {
 	task.Loop{Wake: task.On(r.Changed.Watch(ctx)), Rest: restInterval}.RunTimed(ctx, func(ctx context.Context) (again time.Duration, _ error) {
-		if r.Report(ctx); len(r.Proposer.View().PodsAt(r.Node)) > 0 { // not every change has a signal: the fence gives none
+		if r.Report(ctx); r.failing || !r.steady {
 			again = reportInterval
 		}
 		return again, nil
@@ -55,12 +58,15 @@ func (r *Reporter) Report(ctx context.Context) {
 
 func (r *Reporter) report(ctx context.Context) error {
 	v := r.Proposer.View()
-	if v.FeatureLevel() < state.LevelNetwork {
+	if r.steady = false; v.FeatureLevel() < state.LevelNetwork {
 		return nil
 	}
 	pods, err := r.ListPods(ctx, true)
 	if err != nil {
 		return err
+	}
+	if r.Listed != nil {
+		r.Listed(v, pods)
 	}
 	var changes []state.Readiness
 	restarts := map[string]int{}
@@ -84,6 +90,10 @@ func (r *Reporter) report(ctx context.Context) error {
 		}
 	}
 	r.restarts = restarts
+	r.steady = len(changes) == 0 && !slices.ContainsFunc(v.PodsAt(r.Node), state.Pod.NeedsLease) && // the fence gives no signal
+		!slices.ContainsFunc(pods, func(p api.Pod) bool {
+			return paused(p) || !p.Ready() && p.Phase != api.PodStopped && p.Phase != api.PodSucceeded
+		})
 	return nil
 }
 

@@ -214,6 +214,9 @@ func (su *Supervisor) Run(ctx context.Context, arriving func(uid string) bool) {
 		v := su.State.View()
 		removing.forgetRemoved(v)
 		for _, p := range v.PodsAt(su.Node.Name) {
+			if _, ours := su.Owner.Owns(p); ours && !p.Deleting && !arriving(p.UID) && (p.Stopped || v.PodReady(p.UID) && su.upToDate(p)) {
+				continue // its next change has a signal
+			}
 			again = pollInterval
 			if p.Deleting && !arriving(p.UID) {
 				removing.start(ctx, su.State.View(), p)

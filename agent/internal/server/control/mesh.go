@@ -43,10 +43,7 @@ type Mesh struct {
 // GetStatus implements [api.Mesh].
 func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 	v := h.State.View()
-	nodes, err := h.Nodes.ListNodes(ctx)
-	if err != nil {
-		return api.Status{}, err
-	}
+	nodes := h.Nodes.list() // no probes: the watchdog calls this too
 	q := h.Quorum.Status()
 	s := api.Status{
 		Node: h.Config.Node, Site: h.Config.Site, Version: h.Version, Started: h.Started,
@@ -74,6 +71,8 @@ func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 		if n.Unreachable != "" && s.ClockProblem == "" {
 			s.Problems = append(s.Problems, fmt.Sprintf("node %s answers gossip, but not at %s (%s): allow that UDP port in both directions, "+
 				"and check that the path's MTU is at least 1280", n.Name, n.Address, n.Unreachable))
+		} else if n.Lag != "" {
+			s.Problems = append(s.Problems, cluster.DescribeLag(n.Name, quorum.Lag(n.Lag)))
 		}
 	}
 	for _, p := range v.Pods() {
@@ -103,6 +102,10 @@ func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 	}
 	checkLease(&s, time.Duration(h.Config.Lease), h.Transport.RTT)
 	s.Problems = slices.Concat(s.Problems, h.NetworkProblems(), cluster.Alarms(v.Nodes()...))
+	if v.Size() > state.MaxSize*9/10 {
+		s.Problems = append(s.Problems, fmt.Sprintf("the mesh's state takes %d of its %d MiB: delete ConfigMaps, Secrets or workloads that you don't need",
+			v.Size()>>20, state.MaxSize>>20))
+	}
 	if v.Rotation(state.KeyCA).Busy() {
 		s.Problems = append(s.Problems, "no host can join until the CA is rotated: drover mesh rotate-ca --watch shows what that waits for")
 	}

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -34,39 +35,47 @@ type Nodes struct {
 	Transport  *transport.Transport
 }
 
-// ListNodes implements [api.Nodes].
+// ListNodes implements [api.Nodes]. It has the paths probed, for the next time that somebody looks.
 func (h *Nodes) ListNodes(context.Context) ([]api.Node, error) {
+	nodes := h.list()
+	for _, n := range nodes {
+		h.Reachable.Check(n.Name)
+	}
+	return nodes, nil
+}
+
+func (h *Nodes) list() []api.Node {
 	v := h.State.View()
 	allocated, states := v.Allocations(), h.nodeStates()
 	var out []api.Node
 	for _, n := range v.Nodes() {
 		out = append(out, h.node(n, allocated[n.Name], states))
 	}
-	return out, nil
+	return out
 }
 
 // nodeStates returns the state of each node according to gossip.
-func (h *Nodes) nodeStates() map[string]api.NodeState {
-	states := map[string]api.NodeState{}
+func (h *Nodes) nodeStates() map[string]gossip.Member {
+	states := map[string]gossip.Member{}
 	for _, m := range h.Gossip.Members() {
-		states[m.Node] = api.NodeState(m.State)
+		states[m.Node] = m
 	}
 	return states
 }
 
-func (h *Nodes) node(n state.Node, allocated state.Allocation, states map[string]api.NodeState) api.Node {
+func (h *Nodes) node(n state.Node, allocated state.Allocation, states map[string]gossip.Member) api.Node {
 	version, _ := n.Agent()
 	x := api.Node{
 		Name: n.Name, Site: n.Site, Address: n.Addr.String(), Gossip: n.Gossip.String(), State: api.NodeUnknown, Cordoned: n.Cordoned,
 		Alarms: cluster.Alarms(n), Role: role(h.Quorum.Status(), n), Version: version, Arch: n.Arch, Kernel: n.Kernel, CRIU: n.CRIU,
 		Capacity: resources(n.Capacity), Requested: resources(allocated.Requested), Labels: n.Labels(), Pods: allocated.Owned,
-		RTTms: api.Milliseconds(h.Transport.RTT(n.Name)),
+		RTTms: api.Milliseconds(cmp.Or(h.Transport.RTT(n.Name), h.Gossip.RTT(n.Name))),
 	}
 	for _, t := range n.Taints {
 		x.Taints = append(x.Taints, t.String())
 	}
 	if s, ok := states[n.Name]; ok {
-		x.State = s
+		x.State, x.Lag = api.NodeState(s.State), string(cluster.LagOf(s, h.Quorum.Leader()))
 	}
 	if x.State == api.NodeAlive {
 		x.Unreachable = h.Reachable.Problem(n.Name)

@@ -7,13 +7,15 @@ import (
 	"time"
 
 	"golang.org/x/sync/singleflight"
+
+	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 )
 
 const (
 	// aliveTimeout is how long the agent's components may take to respond.
 	aliveTimeout = 5 * time.Second
-	// staleAfter is the silence of the servers after which the node's view is no longer current. They send several
-	// heartbeats a second.
+	// staleAfter is the silence of the servers after which the node's view is no longer current. They send a
+	// heartbeat at least every second.
 	staleAfter = 10 * time.Second
 )
 
@@ -54,7 +56,7 @@ func (h *health) whyNotReady() string {
 	if status.LastContact > staleAfter {
 		return fmt.Sprintf("this node's view is out of date: it last heard from a server %s ago", status.LastContact.Round(time.Second))
 	}
-	return ""
+	return cluster.DescribeLag(h.node, status.Lag)
 }
 
 // answer responds with "ok", or with the problem and the status 503.

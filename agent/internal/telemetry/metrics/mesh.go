@@ -10,6 +10,7 @@ import (
 	"github.com/drover-mesh/drover/agent/gossip"
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/state"
+	"github.com/drover-mesh/drover/state/quorum"
 )
 
 var (
@@ -19,11 +20,14 @@ var (
 	isLeader       = gauge("drover_raft_is_leader", "1 on the leader.")
 	term           = gauge("drover_raft_term", "The current Raft term.")
 	appliedIndex   = gauge("drover_raft_applied_index", "Index of the last Raft entry that this node has applied.")
+	logStalled     = gauge("drover_raft_log_stalled", "1 on a leader that has had entries to commit for 10 s, and has committed none.")
+	behind         = gauge("drover_raft_behind", "1 if this node has lacked committed entries, or a leader, for 10 s.")
+	stateSize      = gauge("drover_state_bytes", "Size of the mesh's state, as counted against its limit of 64 MiB.")
 	leaderChanges  = counter("drover_raft_leader_changes_total", "How often this node has seen another server become the leader.")
 	voters         = gauge("drover_raft_voters", "Servers that have a vote.")
 	votersAlive    = gauge("drover_raft_voters_alive", "Servers that have a vote, and that gossip reports as alive.")
 	members        = gauge("drover_gossip_members", "The mesh's nodes, by their state in this node's gossip.", "state")
-	roundTrip      = gauge("drover_peer_rtt_seconds", "Smoothed round-trip time to another node.", "peer", "peer_site")
+	roundTrip      = gauge("drover_peer_rtt_seconds", "Recent round-trip time to another node.", "peer", "peer_site")
 	certificates   = gauge("drover_certificate_expiry_timestamp_seconds", "When a certificate expires, in Unix time.", "certificate")
 	leaseRequired  = gauge("drover_lease_required", "1 if a pod with a failover policy runs here, or moves to or from here.")
 	leaseRemaining = gauge("drover_lease_remaining_seconds", "Time until this node's lease expires; 0 without a lease.")
@@ -76,6 +80,9 @@ func (c *meshCollector) collect(s scrape) {
 	s.add(isLeader, oneIf(status.Leader == c.node))
 	s.add(term, float64(status.Term))
 	s.add(appliedIndex, float64(status.Applied))
+	s.add(logStalled, oneIf(status.Lag == quorum.Stalled))
+	s.add(behind, oneIf(status.Lag == quorum.Behind || status.Lag == quorum.Detached))
+	s.add(stateSize, float64(view.Size()))
 	s.add(leaderChanges, float64(c.countLeaders()))
 	s.add(voters, float64(len(status.Voters)))
 	c.collectNodes(s, view, status.Voters)
@@ -116,7 +123,7 @@ func (c *meshCollector) collectNodes(s scrape, view state.View, servers []string
 	}
 	s.add(votersAlive, float64(len(slices.DeleteFunc(slices.Clone(servers), func(name string) bool { return states[name] != gossip.Alive }))))
 	for _, n := range choosePeers(c.node, alive, servers) {
-		if rtt := c.from.Transport.RTT(n.Name); rtt > 0 {
+		if rtt := cmp.Or(c.from.Gossip.RTT(n.Name), c.from.Transport.RTT(n.Name)); rtt > 0 {
 			s.add(roundTrip, rtt.Seconds(), n.Name, n.Site)
 		}
 	}

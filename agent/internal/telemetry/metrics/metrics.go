@@ -42,7 +42,10 @@ type Sources struct {
 		Watch(ctx context.Context) <-chan struct{}
 		Lease() state.Lease
 	}
-	Gossip    interface{ Members() []gossip.Member }
+	Gossip interface {
+		Members() []gossip.Member
+		RTT(node string) time.Duration
+	}
 	Transport interface {
 		RTT(node string) time.Duration
 		Identity() *transport.Identity

@@ -96,7 +96,7 @@ func (h *Pods) Describe(p state.Pod) api.Pod {
 	return out
 }
 
-// manifestOf prefers the runtime's parsed copy, because the readiness reporter describes every pod twice a second.
+// manifestOf prefers the runtime's parsed copy, because the readiness reporter may describe every pod twice a second.
 func (h *Pods) manifestOf(p state.Pod) (*pod.Manifest, error) {
 	if spec, err := h.Runtime.Spec(p.UID); err == nil {
 		return spec.Manifest, nil

@@ -15,6 +15,7 @@ export function podStatus(pod) {
 export function nodeStatus(node) {
   if (node.state !== 'alive') return { text: capital(node.state), tone: node.state === 'dead' ? 'bad' : 'warn' };
   if (node.unreachable) return { text: 'Unreachable', tone: 'bad' };
+  if (node.lag) return { text: capital(node.lag), tone: 'warn' };
   return node.cordoned ? { text: 'Cordoned', tone: 'warn' } : { text: 'Ready', tone: 'good' };
 }
 

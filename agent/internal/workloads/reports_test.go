@@ -1,0 +1,80 @@
+package workloads
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/state"
+)
+
+// askedNodes notes whom the controller asks.
+type askedNodes struct {
+	*simMesh
+	asked []string
+}
+
+func (n *askedNodes) Pods(ctx context.Context, node string) ([]api.Pod, error) {
+	n.locked(func() { n.asked = append(n.asked, node) })
+	return n.simMesh.Pods(ctx, node)
+}
+
+func TestNodesThatReportAreAskedOnlyBeforeAChange(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMesh(t, time.Second)
+		m.must(state.RaiseFeatureLevel{Level: state.LevelWorkloads})
+		stop := m.start()
+		m.apply(state.ObjectDeployment, "web", "replicas: 3,"+templated(runs("v1")))
+		stop()
+
+		all, nodes := []string{"ams", "fra", "nyc"}, &askedNodes{simMesh: m}
+		c := &Controller{Node: "ams", State: m, Nodes: nodes, Readiness: m.readiness, reports: new(reports)}
+		sent, reporters := 0, map[string]*reporter{}
+		for _, node := range all {
+			reporters[node] = &reporter{node: node, state: m, send: func(ctx context.Context, _ string, report []byte) error {
+				m.locked(func() { sent++ })
+				return c.reports.put(ctx, m.View(), node, report)
+			}}
+			go reporters[node].run(t.Context())
+		}
+		report := func() int {
+			for node, r := range reporters {
+				pods, err := m.Pods(t.Context(), node)
+				require.NoError(t, err)
+				r.note(m.View(), pods)
+			}
+			<-time.After(time.Minute)
+			synctest.Wait()
+			return sent
+		}
+		var seen observations
+		asks := func() []string {
+			nodes.asked = nil
+			seen = c.observe(t.Context(), workloadsOf(m.View()), seen, time.Now())
+			return nodes.asked
+		}
+		require.ElementsMatch(t, all, asks(), "older agents don't report")
+		require.Equal(t, 3, report())
+		require.Equal(t, 3, report(), "nothing has changed")
+		require.Empty(t, asks())
+		for _, p := range m.View().Pods() {
+			require.NotZero(t, seen.pods[p.UID].readySince)
+		}
+
+		m.must(readiness(m.View().PodsAt("fra")[0], false))
+		require.Equal(t, []string{"fra"}, asks(), "the state is newer than its report")
+		require.Equal(t, 4, report())
+		m.elect("ams")
+		require.Equal(t, 7, report(), "a new term needs new reports")
+		require.Empty(t, asks())
+
+		m.silent = "nyc"
+		m.put(m.draft(state.ObjectDeployment, "web", "", "replicas: 3,"+templated(runs("v2"))))
+		require.ElementsMatch(t, all, asks())
+		require.Len(t, seen.pods, 2, "the report of a silent node does not count")
+	})
+}
