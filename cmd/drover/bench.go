@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -24,7 +25,7 @@ func newBenchCommand() *cobra.Command {
 		Use:   "bench",
 		Short: "Run benchmarks on this machine",
 	}
-	cmd.AddCommand(newBenchMigrate(), newBenchVolume(), newBenchCutover(), newBenchLink(), newBenchKubernetes(), newBenchPlacement())
+	cmd.AddCommand(newBenchMigrate(), newBenchVolume(), newBenchCutover(), newBenchLink(), newBenchKubernetes(), newBenchPlacement(), newBenchIdle())
 	return cmd
 }
 
@@ -148,4 +149,23 @@ func runBench(cmd *cobra.Command, o migration.Options, table string) error {
 		err = errors.Join(ui.Encode(cmd.OutOrStdout(), outputOf(cmd), measured), err)
 	}
 	return err
+}
+
+// benchInLab runs a benchmark that has one line of status, and prints its result.
+func benchInLab[O, R any](cmd *cobra.Command, o O, run func(context.Context, O, func(string)) (R, error), show func(io.Writer, R) error) error {
+	ctx, stop := signal.NotifyContext(cmd.Context(), interrupts()...)
+	defer stop()
+	screen := ui.Screen{Out: cmd.ErrOrStderr(), Width: ui.TerminalWidth(os.Stderr)}
+	r, err := run(ctx, o, screen.Overwrite)
+	screen.Clear()
+	switch {
+	case err != nil && ctx.Err() != nil:
+		fmt.Fprintln(cmd.ErrOrStderr(), "drover: interrupted; the lab was removed")
+		return errInterrupted
+	case err != nil:
+		return err
+	case ui.Structured(outputOf(cmd)):
+		return ui.Encode(cmd.OutOrStdout(), outputOf(cmd), r)
+	}
+	return show(cmd.OutOrStdout(), r)
 }

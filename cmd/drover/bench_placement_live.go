@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/signal"
 	"strings"
 	"time"
 
@@ -32,26 +31,8 @@ func addLivePlacement(cmd *cobra.Command) (run func() error) {
 			return badUsage(cmd, err)
 		}
 		o.Name = cmp.Or(o.Name, fmt.Sprint("bench-", os.Getpid()))
-		return runLivePlacement(cmd, o)
+		return benchInLab(cmd, o, live.Run, showLivePlacement)
 	}
-}
-
-func runLivePlacement(cmd *cobra.Command, o live.Options) error {
-	ctx, stop := signal.NotifyContext(cmd.Context(), interrupts()...)
-	defer stop()
-	screen := ui.Screen{Out: cmd.ErrOrStderr(), Width: ui.TerminalWidth(os.Stderr)}
-	r, err := live.Run(ctx, o, screen.Overwrite)
-	screen.Clear()
-	switch {
-	case err != nil && ctx.Err() != nil:
-		fmt.Fprintln(cmd.ErrOrStderr(), "drover: interrupted; the lab was removed")
-		return errInterrupted
-	case err != nil:
-		return err
-	case ui.Structured(outputOf(cmd)):
-		return ui.Encode(cmd.OutOrStdout(), outputOf(cmd), r)
-	}
-	return showLivePlacement(cmd.OutOrStdout(), r)
 }
 
 func showLivePlacement(w io.Writer, r live.Result) error {

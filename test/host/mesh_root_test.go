@@ -37,6 +37,7 @@ type mesh struct {
 	// server is set in a strict mesh. It is a fourth site that all clients talk to, and the other three are plain nodes.
 	server string
 	lease  time.Duration // 0 for the default
+	sites  int           // 0 for three
 }
 
 // newMesh returns a mesh that has no lab yet.
@@ -52,7 +53,7 @@ func newMesh(name string) *mesh {
 func (m *mesh) start(t *testing.T) {
 	t.Helper()
 	options := lab.Options{
-		Name: m.name, Executable: executable, Conditions: normal, Hosts: apart(), Drills: true, PodCIDR6: podCIDR6, Lease: m.lease,
+		Name: m.name, Executable: executable, Conditions: normal, Hosts: apart(), Drills: true, PodCIDR6: podCIDR6, Lease: m.lease, Sites: m.sites,
 	}
 	if m.server != "" {
 		options.Sites, options.Strict = 4, true

@@ -232,7 +232,7 @@ func TestFailedUpLeavesNothing(t *testing.T) {
 	_, err = Open(testlab.Name("fail"))
 	require.ErrorIs(t, err, ErrNotUp)
 
-	for _, bad := range []Options{{Name: "Bad/../name"}, {Name: "-x"}, {Sites: 17}, {Sites: -1}} {
+	for _, bad := range []Options{{Name: "Bad/../name"}, {Name: "-x"}, {Sites: MaxSites + 1}, {Sites: -1}} {
 		_, err := Up(t.Context(), bad, func(string) {})
 		require.ErrorContains(t, err, "want")
 	}

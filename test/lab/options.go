@@ -14,10 +14,13 @@ import (
 	"github.com/drover-mesh/drover/test/wan"
 )
 
+// MaxSites is the most sites with an agent.
+const MaxSites = 128
+
 // Options say what a lab is to be.
 type Options struct {
 	Name         string          // default "lab"
-	Sites        int             // sites with an agent, 1 to 16; default 3
+	Sites        int             // sites with an agent, 1 to MaxSites; default 3
 	Conditions   wan.Conditions  // of every link
 	Seed         uint64          // of all that is random in the WAN
 	PodCIDR      netip.Prefix    // default 10.88.0.0/16
@@ -36,7 +39,7 @@ type Options struct {
 	// Ready returns nil once a site's agent serves. Default: it answers on its socket, knows a
 	// leader and sees all sites; with another AgentCommand: it runs.
 	Ready   func(ctx context.Context, l *Lab, site string) error
-	Timeout time.Duration // for all of it; default one minute
+	Timeout time.Duration // for all of it; default 15 s a site, and at least a minute
 }
 
 func (o *Options) complete() error {
@@ -49,8 +52,8 @@ func (o *Options) complete() error {
 	if o.Sites == 0 {
 		o.Sites = 3
 	}
-	if o.Sites < 1 || o.Sites > len(siteNames) {
-		return fmt.Errorf("%d sites: want 1 to %d", o.Sites, len(siteNames))
+	if o.Sites < 1 || o.Sites > MaxSites {
+		return fmt.Errorf("%d sites: want 1 to %d", o.Sites, MaxSites)
 	}
 	if err := o.Conditions.Validate(); err != nil {
 		return err
@@ -84,14 +87,18 @@ func (o *Options) complete() error {
 		o.AgentCommand = agentCommand(o.Executable)
 	}
 	if o.Timeout == 0 {
-		o.Timeout = time.Minute
+		o.Timeout = max(time.Minute, time.Duration(o.Sites)*15*time.Second)
 	}
 	return nil
 }
 
-// SiteNames are the names of the sites of a lab that has that many, at most 16.
+// SiteNames are the names of the sites of a lab that has that many, at most MaxSites.
 func SiteNames(sites int) []string {
-	return slices.Clone(siteNames[:max(0, min(sites, len(siteNames)))])
+	names := slices.Clone(siteNames[:max(0, min(sites, len(siteNames)))])
+	for len(names) < min(sites, MaxSites) {
+		names = append(names, fmt.Sprint("s", len(names)+1))
+	}
+	return names
 }
 
 // checkHosts returns an error if a site can't be as it is wanted.
@@ -123,8 +130,8 @@ func (o *Options) plan() plan {
 		Conditions: o.Conditions, Seed: o.Seed, PodCIDR: o.PodCIDR, PodCIDR6: o.PodCIDR6, Overlay: o.Overlay, Bare: o.Bare, Drills: o.Drills,
 		NoMetrics: o.NoMetrics, BGP: o.BGP, Strict: o.Strict, Lease: o.Lease,
 	}
-	for i := range o.Sites {
-		p.Sites = append(p.Sites, newSite(siteNames[i], byte(i+1), true))
+	for i, name := range SiteNames(o.Sites) {
+		p.Sites = append(p.Sites, newSite(name, byte(i+1), true))
 	}
 	p.Sites = append(p.Sites, newSite(ClientSite, 250, false))
 	for i := range p.Sites {
