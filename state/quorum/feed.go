@@ -62,7 +62,7 @@ func (f *feed) serve(c net.Conn) {
 		return
 	}
 	if h.Large {
-		conn.write = f.timing.patience()
+		conn.write = f.timing.largeTimeout()
 	}
 	t := &feedSession{feed: f, conn: conn, at: h.At, hello: h}
 	t.w = bufio.NewWriterSize(t, maxPart)
@@ -70,7 +70,7 @@ func (f *feed) serve(c net.Conn) {
 	case errors.Is(err, errSwitch):
 		select { // the follower closes the stream, once it has read all of it
 		case <-ctx.Done():
-		case <-time.After(f.timing.patience()):
+		case <-time.After(f.timing.largeTimeout()):
 		}
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		f.log.Warn("dropped a follower that is too slow", "follower", h.Node)
@@ -104,13 +104,11 @@ func (t *feedSession) run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if more && t.hello.Large { // the index tells the follower that it is still behind
+		if more { // the index tells the follower that it is still behind
 			t.informed = false
 			if err := t.sendInfo(); err != nil {
 				return err
 			}
-		}
-		if more {
 			continue
 		}
 		if t.hello.Large && (!t.ahead() || !t.leads()) {
@@ -166,7 +164,7 @@ func (t *feedSession) advance(ctx context.Context) (more bool, err error) {
 func (t *feedSession) Write(b []byte) (n int, err error) {
 	for part := range slices.Chunk(b, maxPart) {
 		if t.hello.Large {
-			t.machine.pin("feed of "+t.hello.Node, pin{t.at.Index, time.Now().Add(t.timing.stall())})
+			t.machine.pin(t.hello.Node, pin{t.at.Index, time.Now().Add(t.timing.stall())})
 		}
 		wrote, err := t.conn.Write(part)
 		if n += wrote; err != nil {
@@ -189,11 +187,12 @@ func (t *feedSession) switchStream() error {
 func (t *feedSession) sendInfo() error {
 	m := t.members()
 	n := serverInfo{Mesh: t.machine.view().MeshID(), Era: t.generation, Leader: t.raftNode.leader(), Term: t.raft.CurrentTerm(), Voters: m.voters, Joining: m.joining}
-	if t.hello.Frugal && t.informed && reflect.DeepEqual(n, t.info) {
+	have, committed := t.machine.view().Index(), t.lag.committed.Load()
+	if t.hello.Frugal && t.informed && committed <= have && reflect.DeepEqual(n, t.info) {
 		return errors.Join(writeFrame(t.w, frameBeat, make([]byte, beatPadding)), t.w.Flush())
 	}
 	t.info, t.informed = n, true
-	n.Index = t.machine.view().Index()
+	n.Index = max(have, committed)
 	return errors.Join(writeMessage(t.w, frameInfo, n), t.w.Flush())
 }
 

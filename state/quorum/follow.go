@@ -26,7 +26,7 @@ type follower struct {
 	queried   time.Time
 	suspected chan struct{} // signals that the current server may be unreachable
 	newLeader notifier
-	arriving  atomic.Bool // a snapshot is being received
+	arriving  atomic.Bool // an entry or a snapshot is being received
 
 	mu      sync.Mutex
 	from    string // the current server
@@ -129,7 +129,7 @@ func (f *follower) dial(ctx context.Context, node string, led, large bool) (*ses
 	}
 	dial, timeout, silence := f.cfg.Dial, f.cfg.timing.rpc, f.cfg.timing.silence()
 	if large {
-		dial, timeout, silence = f.cfg.DialLarge, f.cfg.timing.stall(), f.cfg.timing.patience()
+		dial, timeout, silence = f.cfg.DialLarge, f.cfg.timing.stall(), f.cfg.timing.largeTimeout()
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -227,8 +227,7 @@ func (f *follower) seek(ctx context.Context, node string) *session {
 		case <-ctx.Done():
 			return nil
 		}
-		// Another server would restart the snapshot, and no server info arrives during one. A stalled snapshot ends the session
-		// anyway.
+		// Another server would start again with what is arriving. If that stalls, the session ends anyway.
 		if len(targets) == 0 || f.arriving.Load() {
 			wait = f.cfg.timing.seek()
 			continue

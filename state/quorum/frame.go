@@ -56,7 +56,7 @@ type serverInfo struct {
 	// Leader is empty while the server knows none.
 	Leader string `json:"leader"`
 	Term   uint64 `json:"term"`
-	// Index is that of the server's view. Its change alone causes no new info.
+	// Index is the latest that the server knows of. Its change alone causes no new info.
 	Index uint64 `json:"index,omitempty"`
 	// Voters and Joining are the members of Raft's configuration, by name.
 	Voters  []string `json:"voters"`

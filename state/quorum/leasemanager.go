@@ -163,7 +163,6 @@ func (r *leaseManager) grant(ctx context.Context, q renewal) (*grant, error) {
 	case !r.grants.Renew(node, r.grants.Term(), received):
 		return nil, fmt.Errorf("%w: %s has declared node %s lost, and is failing over its pods", ErrNotProposed, r.node, node)
 	}
-	r.machine.pin("lease of "+node, pin{q.At.Index, received.Add(r.lease)})
 	return &grant{Term: r.grants.Term(), Index: r.machine.leaseIndex(node, q.At), Duration: r.lease}, nil
 }
 

@@ -17,9 +17,10 @@ type machine struct {
 	viewCache *viewCache
 	committed func(Commit) // may be nil
 
-	mu    sync.Mutex
-	state *state.Machine
-	tail  tail
+	mu        sync.Mutex
+	state     *state.Machine
+	tail      tail
+	takeovers takeovers
 }
 
 func newMachine(b *viewCache) *machine { return &machine{viewCache: b, state: state.New()} }
@@ -49,7 +50,10 @@ func (m *machine) pin(holder string, p pin) {
 func (m *machine) leaseIndex(node string, at position) uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.tail.leaseIndex(node, at)
+	if index, ok := m.takeovers.leaseIndex(node, at); ok {
+		return index
+	}
+	return m.state.View().Index()
 }
 
 // resultOf returns the result of an encoded proposal that was applied recently.
@@ -86,7 +90,8 @@ func (m *machine) applyAt(data []byte, at time.Time) (applied, error) {
 	before := m.state.View()
 	result := m.state.ApplyOnce(id, command)
 	v := m.state.View()
-	m.tail.add(entry{positionOf(v), data, result, oustedBy(command, before)})
+	m.tail.add(entry{positionOf(v), data, result})
+	m.takeovers.add(milestone{positionOf(v), losersOf(command, result, before)})
 	m.viewCache.publish(v)
 	if m.committed != nil && !at.IsZero() {
 		m.committed(Commit{Command: command, Result: result, Before: before, After: v, At: at})
@@ -101,6 +106,7 @@ func (m *machine) set(s *state.Machine) state.View {
 	m.state = s
 	v := s.View()
 	m.tail.reset(positionOf(v))
+	m.takeovers = takeovers{[]milestone{{at: positionOf(v)}}}
 	return v
 }
 

@@ -25,7 +25,7 @@ func (q *Quorum) upload(ctx context.Context, r request, sent bool) (answer, erro
 	}
 	err = errNoServer
 	for _, route := range q.routes(r) {
-		moving, cancel := progress.WithTimeout(ctx, q.cfg.timing.patience())
+		moving, cancel := progress.WithTimeout(ctx, q.cfg.timing.largeTimeout())
 		var a answer
 		a, err = route(moving)
 		if cancel(); !errors.Is(err, ErrNotProposed) {

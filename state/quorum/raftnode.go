@@ -30,8 +30,9 @@ type raftNode struct {
 	leaseManager  *leaseManager
 	held          atomic.Pointer[string] // on the leader: describes a server that should be removed but is still needed
 
-	appending transfers // to other servers
-	slowAt    time.Time // when keepLog last found one of them slow
+	transport *raftTransport
+	lag       *lagWatch
+	slowAt    time.Time // when keepLog last found a large call slow
 
 	membership chan struct{} // a lock, held while a command that adds a node or raises the level is submitted
 
@@ -50,18 +51,18 @@ func (q *Quorum) startRaft(d *disk) (s *raftNode, err error) {
 	s = &raftNode{
 		node: q.cfg.Node, timing: q.cfg.timing, log: q.log, deadAfter: q.cfg.DeadAfter,
 		disk: d, machine: newMachine(q.viewCache), streams: q.listen(Raft), follows: q.listen(Follow), memberTracker: newMemberTracker(),
-		membership: make(chan struct{}, 1),
+		membership: make(chan struct{}, 1), lag: &q.lag,
 	}
 	s.machine.committed = q.cfg.Committed
 	s.generation, s.streams.generation = generation, generation
 	s.ctx, s.cancel = context.WithCancel(q.ctx)
 	logger := newLogger(q.log)
-	transport := newRaftTransport(s.streams, s.streams.dialWith(s.ctx, q.cfg.DialLarge, s.timing.patience(), &s.appending), s.timing, logger)
-	s.raft, err = raft.NewRaft(s.timing.raft(s.node, logger), s.machine, d.store, d.store, d.snapshots, transport)
+	s.transport = newRaftTransport(s.streams, s.streams.dialWith(s.ctx, q.cfg.DialLarge, s.timing.largeTimeout()), s.timing, logger)
+	s.raft, err = raft.NewRaft(s.timing.raft(s.node, logger), s.machine, d.store, d.store, d.snapshots, s.transport)
 	if err != nil {
 		s.cancel()
 		s.follows.shut()
-		err = errors.Join(fmt.Errorf("starting raft: %w", err), transport.Close())
+		err = errors.Join(fmt.Errorf("starting raft: %w", err), s.transport.Close())
 		s.streams.shut()
 		s.streams.wait()
 		return nil, err
@@ -179,10 +180,10 @@ func (s *raftNode) watchLeader() {
 // keepLog keeps Raft from compacting the entries that a server will need after a slow snapshot. It would get one after another.
 func (s *raftNode) keepLog() {
 	c, keep := s.raft.ReloadableConfig(), uint64(tailEntries)
-	if s.appending.busyFor(s.timing.rpc) {
+	if s.transport.sending.busyFor(s.timing.rpc) {
 		s.slowAt = time.Now()
 	}
-	if time.Since(s.slowAt) < s.timing.patience() {
+	if time.Since(s.slowAt) < s.timing.largeTimeout() {
 		keep *= longTail
 	}
 	if c.TrailingLogs != keep {
@@ -197,7 +198,7 @@ func (s *raftNode) await(ctx context.Context, future raft.Future) error {
 	if !s.futures.spawn(func() { done <- future.Error() }) {
 		return errClosed
 	}
-	defer s.appending.report(ctx, s.timing.hedge)()
+	defer s.transport.advancing.report(ctx, s.timing.hedge)()
 	select {
 	case err := <-done:
 		if refusedByRaft(err) {

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"io"
 	"net"
+	"os"
+	"strings"
 	"sync"
 
 	"github.com/hashicorp/go-hclog"
@@ -24,14 +26,26 @@ type raftTransport struct {
 	large      *raft.NetworkTransport
 	timing     timing
 	heartbeats sync.Map // *heartbeats by raft.ServerID
+
+	sending   transfers // all large calls
+	advancing transfers // those that are no repeats for a failing server
+	failing   sync.Map  // names of the servers that did not store the last large call
 }
 
 func newRaftTransport(s *streams, large raftDial, t timing, logger hclog.Logger) *raftTransport {
-	return &raftTransport{
-		NetworkTransport: raft.NewNetworkTransportWithConfig(t.transport(s, pool, logger)),
-		large:            raft.NewNetworkTransportWithConfig(t.transport(dialOnly{large, s.name, make(chan struct{})}, 0, logger)),
-		timing:           t,
+	r := &raftTransport{NetworkTransport: raft.NewNetworkTransportWithConfig(t.transport(s, pool, logger)), timing: t}
+	counted := func(node string) (net.Conn, error) {
+		c, err := large(node)
+		if err != nil {
+			return nil, err
+		}
+		if _, failing := r.failing.Load(node); !failing {
+			c = r.advancing.count(c)
+		}
+		return r.sending.count(c), nil
 	}
+	r.large = raft.NewNetworkTransportWithConfig(t.transport(dialOnly{counted, s.name, make(chan struct{})}, 0, logger)) // a stream for each call
+	return r
 }
 
 // Close implements raft.WithClose.
@@ -55,12 +69,25 @@ func (t *raftTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, r
 	for len(r.Entries) > 1 && sizeOf(r.Entries) > maxAppend {
 		r.Entries = r.Entries[:len(r.Entries)-1]
 	}
-	return t.large.AppendEntries(id, to, r, into)
+	*into = raft.AppendEntriesResponse{} // Raft reuses it
+	err := t.large.AppendEntries(id, to, r, into)
+	return t.note(to, err, !into.Success && !into.NoRetryBackoff && into.Term == r.Term)
 }
 
 // InstallSnapshot implements raft.Transport.
 func (t *raftTransport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, r *raft.InstallSnapshotRequest, into *raft.InstallSnapshotResponse, data io.Reader) error {
-	return t.large.InstallSnapshot(id, to, r, into, data)
+	err := t.large.InstallSnapshot(id, to, r, into, data)
+	return t.note(to, err, !into.Success && into.Term == r.Term)
+}
+
+// note records how a large call has ended, and returns err. A broken link says nothing about the server.
+func (t *raftTransport) note(to raft.ServerAddress, err error, rejected bool) error {
+	if rejected || err != nil && strings.HasSuffix(err.Error(), os.ErrDeadlineExceeded.Error()) { // the codec's errors wrap nothing
+		t.failing.Store(string(to), nil)
+	} else if err == nil {
+		t.failing.Delete(string(to))
+	}
+	return err
 }
 
 // AppendEntriesPipeline implements raft.Transport.

@@ -20,6 +20,11 @@ const (
 // receive applies a server's stream until it ends.
 func (f *follower) receive(s *session) error {
 	for {
+		f.arriving.Store(false)
+		if _, err := s.r.Peek(1); err != nil {
+			return err
+		}
+		f.arriving.Store(true)
 		kind, payload, err := readFrame(s.r)
 		if err != nil {
 			return err
@@ -88,8 +93,6 @@ func (f *follower) apply(payload []byte) error {
 
 // restore installs a snapshot. A server sends one only if this node can't continue from its position.
 func (f *follower) restore(head []byte, r io.Reader) error {
-	f.arriving.Store(true)
-	defer f.arriving.Store(false)
 	var h snapshotHead
 	if err := json.Unmarshal(head, &h); err != nil {
 		return err

@@ -43,7 +43,7 @@ func (q *Quorum) listen(kind Kind) *streams {
 	s := &streams{
 		Listener: q.cfg.Listen(kind), name: name(q.cfg.Node), kind: kind, open: map[*conn]struct{}{}, admit: q.admitStream, receiving: &q.receiving,
 	}
-	s.raftDial = s.dialWith(q.ctx, q.cfg.Dial, q.cfg.timing.rpc, nil)
+	s.raftDial = s.dialWith(q.ctx, q.cfg.Dial, q.cfg.timing.rpc)
 	return s
 }
 
@@ -84,8 +84,8 @@ func (dial raftDial) Dial(address raft.ServerAddress, _ time.Duration) (net.Conn
 	return c, nil
 }
 
-// dialWith returns a raftDial whose streams fail after timeout without progress. count may be nil.
-func (s *streams) dialWith(ctx context.Context, dial dialFunc, timeout time.Duration, count *transfers) raftDial {
+// dialWith returns a raftDial whose streams fail after timeout without progress.
+func (s *streams) dialWith(ctx context.Context, dial dialFunc, timeout time.Duration) raftDial {
 	return func(node string) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
@@ -93,9 +93,7 @@ func (s *streams) dialWith(ctx context.Context, dial dialFunc, timeout time.Dura
 		if err != nil {
 			return nil, err
 		}
-		if c = (deadlineConn{c, timeout, timeout}); count != nil {
-			c = count.count(c)
-		}
+		c = deadlineConn{c, timeout, timeout}
 		if err := writeGeneration(c, s.generation); err != nil {
 			_ = c.Close()
 			return nil, err

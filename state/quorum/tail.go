@@ -2,7 +2,6 @@ package quorum
 
 import (
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/drover-mesh/drover/state"
@@ -29,7 +28,6 @@ type entry struct {
 	at     position
 	data   []byte // encoded, as state.Encode does
 	result state.Result
-	ousted []string // the nodes from which it may have taken pods
 }
 
 // tail holds the latest commands that a machine has applied.
@@ -104,34 +102,4 @@ func (t *tail) after(at position) ([]entry, error) {
 		return nil, errDiverged
 	}
 	return append([]entry(nil), t.entries[next:min(next+batch, len(t.entries))]...), nil
-}
-
-// leaseIndex returns the index that a node at that position must reach before it may use a new lease: that of its last failover.
-// Other commands may be large, and must not freeze its pods while they arrive.
-func (t *tail) leaseIndex(node string, at position) uint64 {
-	if _, err := t.after(at); err != nil || at.Index == 0 {
-		return t.end().Index
-	}
-	for _, e := range slices.Backward(t.entries) {
-		if e.at.Index <= at.Index || slices.Contains(e.ousted, node) {
-			return e.at.Index
-		}
-	}
-	return t.base.Index
-}
-
-// oustedBy returns the nodes that lose pods by a command without taking part in it. v is the state before it.
-func oustedBy(c state.Command, v state.View) []string {
-	switch c := c.(type) {
-	case state.Failover:
-		return []string{c.From}
-	case state.FailoverUpdate:
-		return []string{c.From}
-	case state.AbortAndFailover:
-		move, _ := v.Migration(c.Migration)
-		return []string{c.From, move.Source, move.Target}
-	case state.ForgetNode:
-		return append(v.LeaseHolders(), c.Name) // it also ends the node's moves
-	}
-	return nil
 }

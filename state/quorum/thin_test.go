@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -23,6 +25,7 @@ type thinMesh struct {
 	*mesh
 	leader     string
 	narrow     atomic.Bool
+	deaf       atomic.Bool // large messages get no response
 	uploads    atomic.Int64
 	loseAnswer atomic.Bool
 }
@@ -36,6 +39,9 @@ type thinConn struct {
 
 func (c thinConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b[:min(len(b), 16<<10)])
+	for c.m.deaf.Load() && n > 1000 {
+		sleep(time.Second)
+	}
 	if c.m.narrow.Load() && n > 1000 {
 		sleep(time.Duration(n) * perByte)
 	}
@@ -163,10 +169,10 @@ func TestASlowSnapshotArrivesWhileCommitsGoOn(t *testing.T) {
 			require.True(t, m.propose(m.leader, c).OK)
 		}
 		compact()
-		sleep(leader.timing.patience())
+		sleep(leader.timing.largeTimeout())
 		m.narrow.Store(true)
 		m.net.heal()
-		require.Eventually(t, func() bool { return leader.appending.within(0) }, time.Minute, time.Second)
+		require.Eventually(t, func() bool { return leader.transport.sending.within(0) }, time.Minute, time.Second)
 		sleep(5 * time.Second)
 		compact()
 		sleep(35 * time.Second) // enough for one snapshot, and not for two
@@ -174,31 +180,48 @@ func TestASlowSnapshotArrivesWhileCommitsGoOn(t *testing.T) {
 	})
 }
 
-func TestALeaderSaysThatItsLogIsStalled(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		m := newThinMesh(t)
-		leader := m.nodes[m.leader]
-		m.narrow.Store(true)
-		for range 4 { // they share a call
-			data, err := state.Encode(newID(), largest())
+func TestALeaseWaitsOnlyForItsNodesFailovers(t *testing.T) {
+	m := newMachine(new(viewCache))
+	apply := func(commands ...state.Command) position {
+		for _, c := range commands {
+			data, err := state.Encode(newID(), c)
 			require.NoError(t, err)
-			leader.raftNode.Load().raft.Apply(data, 0)
+			_, err = m.apply(data)
+			require.NoError(t, err)
 		}
-		require.Eventually(t, func() bool { return leader.Lag() == Stalled }, 30*time.Second, time.Second)
-		sleep(30 * time.Second)
-		require.Empty(t, leader.Lag())
-	})
+		return positionOf(m.view())
+	}
+	known := apply(state.SetMesh{PodCIDR: netip.MustParsePrefix("10.88.0.0/16")}, register("ams", true), register("fra", true), create("db", "u-db"))
+	apply(slices.Repeat([]state.Command{largest()}, 5)...) // more than the tail holds
+	for node, want := range map[string]position{
+		"fra": known,
+		"syd": apply(state.Failover{From: "syd"}),
+		"tok": apply(state.FailoverUpdate{From: "tok"}),
+		"sin": apply(state.AbortAndFailover{From: "sin"}),
+		"gru": apply(state.ForgetNode{Name: "gru"}),
+		"ams": apply(state.Reserve{Migration: "m", Pod: "db", Source: "ams", Target: "fra", Epoch: 1}, state.Activate{Migration: "m", Node: "fra", Epoch: 2}),
+	} {
+		require.Equal(t, want.Index, m.leaseIndex(node, known), node)
+	}
+	latest := apply(register("nyc", true)).Index
+	require.Equal(t, latest, m.leaseIndex("fra", position{}), "it has no state")
+	require.Equal(t, latest, m.leaseIndex("fra", position{known.Index, "another history"}))
 }
 
-func TestALeaseWaitsOnlyForItsNodesFailovers(t *testing.T) {
-	at := func(index uint64) position { return position{index, fmt.Sprint(index)} }
-	history := tail{base: at(10)}
-	for i, c := range []state.Command{largest(), state.Failover{From: "syd"}, state.FailoverUpdate{From: "tok"}, largest()} {
-		history.add(entry{at: at(11 + uint64(i)), ousted: oustedBy(c, state.View{})})
-	}
-	require.EqualValues(t, 10, history.leaseIndex("ams", at(10)))
-	require.EqualValues(t, 12, history.leaseIndex("syd", at(10)))
-	require.EqualValues(t, 13, history.leaseIndex("tok", at(11)))
-	require.EqualValues(t, 14, history.leaseIndex("ams", at(9)), "what it has missed is not known")
-	require.EqualValues(t, 14, history.leaseIndex("ams", position{11, "another history"}))
+func TestAProposalFailsWhileNoFollowerCanStoreIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newThinMesh(t)
+		m.deaf.Store(true)
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+		defer cancel()
+		moving, cancel := progress.WithTimeout(ctx, 15*time.Second)
+		defer cancel()
+		_, err := m.nodes[m.leader].Propose(moving, largest())
+		require.Error(t, err)
+		require.NoError(t, ctx.Err(), "Raft's retries are no progress")
+		require.Equal(t, Stalled, m.nodes[m.leader].Lag())
+		m.deaf.Store(false)
+		sleep(time.Minute)
+		require.Empty(t, m.nodes[m.leader].Lag())
+	})
 }

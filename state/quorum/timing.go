@@ -55,9 +55,9 @@ func (t timing) seek() time.Duration { return t.heartbeat / 4 }
 // overlap is how long a leader waits for the response to a heartbeat before it sends another.
 func (t timing) overlap() time.Duration { return t.heartbeat / 6 }
 
-// patience is how long a large transfer may show no progress. Buffers hide the progress of its last 256 KiB, and the transport
+// largeTimeout is how long a large transfer may show no progress. Buffers hide the progress of its last 256 KiB, and the transport
 // notices a dead link much sooner.
-func (t timing) patience() time.Duration { return 30 * t.rpc }
+func (t timing) largeTimeout() time.Duration { return 30 * t.rpc }
 
 // repeat is how often a leader repeats an unchanged commit index: as often as it sends heartbeats.
 func (t timing) repeat() time.Duration { return t.heartbeat / 8 }

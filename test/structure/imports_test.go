@@ -25,6 +25,7 @@ var importRules = []importRule{
 	{dir: "internal/bounded"},
 	{dir: "internal/units"},
 	{dir: "internal/task"},
+	{dir: "internal/progress"},
 	{dir: "internal/traceid"},
 	{dir: "internal/yamlfile", thirdParty: []string{"go.yaml.in/yaml/v3"}},
 	{dir: "internal/manifest/schema", module: []string{"state$"}, thirdParty: []string{"k8s.io/api/", "k8s.io/apimachinery/", "sigs.k8s.io/json"}},
@@ -81,7 +82,7 @@ func (r importRule) allows(own, path string, test bool) bool {
 	switch {
 	case test && (local == "test/isolation" || local == "test/volatile" || local == "test/fixture" || local == "test/bird" || local == "test/lab" || local == "test/kubelab"): // what a test runs on, whatever it tests
 		return true
-	case local == "internal/bounded", local == "internal/task", local == "internal/units", local == "internal/yamlfile", local == "internal/inodes", local == "internal/inet", local == "internal/runc", local == "internal/traceid", local == "internal/logs":
+	case local == "internal/bounded", local == "internal/task", local == "internal/progress", local == "internal/units", local == "internal/yamlfile", local == "internal/inodes", local == "internal/inet", local == "internal/runc", local == "internal/traceid", local == "internal/logs":
 		return true
 	case strings.HasPrefix(local+"/", "internal/kube/") && r.kube:
 		return true
