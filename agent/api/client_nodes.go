@@ -14,6 +14,12 @@ func (c *Client) ListNodes(ctx context.Context) ([]Node, error) {
 	return each(resp.GetNodes(), nodeFromProto), c.wrap(err)
 }
 
+// ProbeNodes is ListNodes, and has the agent probe its paths to them in the background. A later list has the results.
+func (c *Client) ProbeNodes(ctx context.Context) ([]Node, error) {
+	resp, err := c.nodes.List(ctx, &droverv1.ListNodesRequest{Probe: true})
+	return each(resp.GetNodes(), nodeFromProto), c.wrap(err)
+}
+
 // GetNode returns a node with its pods.
 func (c *Client) GetNode(ctx context.Context, name string) (NodeDetails, error) {
 	resp, err := c.nodes.Get(ctx, &droverv1.GetNodeRequest{Name: name})

@@ -10,7 +10,10 @@ import (
 
 type nodesHandler struct{ *handler }
 
-func (h nodesHandler) List(ctx context.Context, _ *droverv1.ListNodesRequest) (*droverv1.ListNodesResponse, error) {
+func (h nodesHandler) List(ctx context.Context, req *droverv1.ListNodesRequest) (*droverv1.ListNodesResponse, error) {
+	if prober, ok := h.backend.(interface{ ProbePaths() }); ok && req.GetProbe() {
+		prober.ProbePaths()
+	}
 	nodes, err := h.backend.ListNodes(ctx)
 	if err != nil {
 		return nil, err

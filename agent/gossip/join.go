@@ -45,12 +45,16 @@ func (m *Mesh) runJoins(ctx context.Context) {
 	}
 }
 
-// runSyncs repairs what broadcasts have missed. It hurries while a member is said to lag, because that member gets no pods.
+// runSyncs repairs what broadcasts have missed. It hurries while a member is said to lag, because that member may get no pods,
+// but less and less as that lasts.
 func (m *Mesh) runSyncs(ctx context.Context) {
 	for last := time.Now(); task.Sleep(ctx, retryLost); {
 		others := slices.DeleteFunc(m.Members(), func(o Member) bool { return o.State != Alive || o.Node == m.config.Node })
 		due := time.Since(last) >= syncPerMember*time.Duration(len(others))
-		if len(others) > 0 && (due || slices.ContainsFunc(others, func(o Member) bool { return o.Lag != "" })) {
+		m.mu.Lock()
+		due = due || slices.ContainsFunc(others, func(o Member) bool { return o.Lag != "" && time.Since(last) >= time.Since(m.since[o.Node])/4 })
+		m.mu.Unlock()
+		if due && len(others) > 0 {
 			m.join(ctx, others[rand.IntN(len(others))].Gossip)
 			last = time.Now()
 		}

@@ -76,10 +76,20 @@ func (p *pings) AckPayload() []byte {
 	if !maps.EqualFunc(a.rtts, p.announced, similar) {
 		p.announced, p.repeats = a.rtts, 0
 	}
-	if p.repeats++; p.repeats > announceRounds*len(p.members) { // an idle node's acks must not grow with the mesh
+	if p.repeats++; p.repeats > announceRounds*len(p.members) && p.oneVersion() { // an idle node's acks must not grow with the mesh
 		a.rtts = nil
 	}
 	return a.encode()
+}
+
+// oneVersion rules out older agents, which forget the round trips that an ack leaves out.
+func (p *pings) oneVersion() bool {
+	for _, m := range p.members {
+		if m.State == Alive && m.Version != p.config.Version {
+			return false
+		}
+	}
+	return true
 }
 
 func similar(a, b time.Duration) bool { return (a - b).Abs() <= max(b/10, 3*time.Millisecond) }

@@ -34,7 +34,7 @@ connect to it. Behind, Detached and Stalled mean that its view of the mesh does 
 		Example: "  drover node ls\n  drover node ls -o wide --show-labels",
 		Args:    noArgs,
 		RunE: c.query(func(ctx context.Context, client *api.Client, _ []string) error {
-			nodes, err := client.ListNodes(ctx)
+			nodes, err := client.ProbeNodes(ctx)
 			if err != nil {
 				return err
 			}

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/drover-mesh/drover/state"
+	"github.com/drover-mesh/drover/test/workload"
 )
 
 func TestNodesCatchUpOnFiftyLargestObjects(t *testing.T) {
@@ -34,6 +35,9 @@ func TestNodesCatchUpOnFiftyLargestObjects(t *testing.T) {
 			m.awaitOutput(t, "ams", `nyc +NotReady,Behind.*\nsin +NotReady,Behind`, "node", "ls")
 			out, _, _ := m.drover(t, "fra", "status")
 			assert.Contains(t, out, "node sin is over 10 s behind the log")
+			_, refusal, _ := m.drover(t, "ams", "pod", "run", "--node", "sin", "-f", m.file(t, "ams", "redis.yaml", workload.Redis))
+			assert.Contains(t, refusal, "it is catching up with the mesh")
+			m.refused(t, "its agent is alive", "ams", "node", "rm", "sin")
 		}
 		m.do(t, "fra", "node", "label", "fra", "commits=go-on")
 		want, err := m.clients["fra"].GetStatus(t.Context())

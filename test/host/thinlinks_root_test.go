@@ -57,9 +57,13 @@ func (m thinMesh) narrow(t *testing.T) {
 
 // applyLargest stores a ConfigMap of noise that is as large as an object can be.
 func (m thinMesh) applyLargest(t *testing.T, site, name string) {
-	noise := make([]byte, (state.MaxObject-200)*3/4)
+	m.applyNoise(t, site, "ConfigMap", name, state.MaxObject-200)
+}
+
+func (m thinMesh) applyNoise(t *testing.T, site, kind, name string, size int) {
+	noise := make([]byte, size*3/4)
 	_, _ = rand.Read(noise)
-	text := fmt.Sprintf(`{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":%q},"data":{"k":%q}}`, name, base64.StdEncoding.EncodeToString(noise))
+	text := fmt.Sprintf(`{"apiVersion":"v1","kind":%q,"metadata":{"name":%q},"data":{"k":%q}}`, kind, name, base64.StdEncoding.EncodeToString(noise))
 	m.do(t, site, "apply", "-f", m.file(t, site, "large.json", []byte(text)))
 }
 
@@ -92,6 +96,7 @@ func TestLargestObjectCrossesThinLinks(t *testing.T) {
 		t.Logf("the plain node's apply took %s, and sent %.0f bytes", time.Since(start), after-before)
 		assert.Less(t, after-before, 2*state.MaxObject*4/3.0, "it is sent once, in base64")
 		m.applyLargest(t, "fra", "from-server")
+		m.applyNoise(t, "sin", "Secret", "sealed-by-a-server", state.MaxObject*2/3)
 		m.do(t, "sin", "node", "cordon", "nyc")
 
 		for _, site := range m.Sites() {

@@ -25,7 +25,7 @@ func New(env feature.Env, stores storage.Stores, m mesh.Feature, kubelet topolog
 		Node: env.Node.Name, Window: env.Config.TrafficWindow, State: m.Quorum, Reader: m.Reader, Driver: env.Driver, Kubelet: kubelet, Rates: f.Rates,
 		Members: m.Members, Gossip: m.Gossip, Transport: m.Transport, Peers: m.Peers, Trusts: m.Trust.Trusts, Tasks: env.Tasks, Log: env.LogFor("topology"),
 	})
-	f.Measurer = &cluster.Measurer{Source: survey}
+	f.Measurer = &cluster.Measurer{Source: survey, Behind: m.Members.Behind}
 	f.Meter = &usage.Meter{Node: env.Node, Driver: env.Driver, Reader: m.Reader, Quota: stores.Quota, Tasks: env.Tasks}
 
 	f.API = []feature.Route{feature.Service(droverv1connect.NewTopologyHandler)(survey)}

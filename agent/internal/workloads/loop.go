@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/node/events"
 	"github.com/drover-mesh/drover/internal/task"
@@ -17,16 +18,14 @@ const idleInterval = 5 * time.Second
 // runWorkloads is the workload controller.
 func (c *Controller) runWorkloads(ctx context.Context) {
 	var seen observations
+	var workloads cluster.Memo[[]state.Object]
 	var last time.Time // the end of the last pass that had workloads
 	task.Loop{Wake: task.On(c.State.Watch(ctx), c.reports.changed.Watch(ctx))}.RunTimed(ctx, func(ctx context.Context) (time.Duration, error) {
 		if !task.Sleep(ctx, pollInterval-time.Since(last)) {
 			return 0, nil
 		}
-		var all []state.Object
-		if c.leads() { // a new leader commits its term
-			all = workloadsOf(c.State.View())
-		}
-		if len(all) == 0 {
+		all := workloads.Of(c.State.View(), workloadsOf)
+		if len(all) == 0 || !c.leads() { // a new leader commits its term
 			seen = observations{}
 			return 0, nil
 		}

@@ -40,6 +40,7 @@ type attempt struct {
 // placer is the pod controller. Only the goroutine of run uses its fields. Its maps are keyed by the pod's name.
 type placer struct {
 	*Controller
+	wanted   cluster.Memo[bool]
 	active   bool              // there were Pod objects; saves listing them at each commit
 	queue    []state.ObjectKey // what is left of the last scan
 	scanned  time.Time
@@ -69,10 +70,12 @@ func (p *placer) run(ctx context.Context) {
 	}
 }
 
+func hasPodObjects(v state.View) bool { return len(v.Objects(state.ObjectPod)) > 0 }
+
 // pass starts the steps that are due. It returns the time until the next pass, or 0 if only a commit can bring new work.
 func (p *placer) pass(ctx context.Context) time.Duration {
 	v := p.State.View()
-	if p.active = p.active || len(p.running) > 0 || p.leads() && len(v.Objects(state.ObjectPod)) > 0; !p.active {
+	if p.active = p.active || len(p.running) > 0 || p.wanted.Of(v, hasPodObjects) && p.leads(); !p.active {
 		return 0
 	}
 	ready := p.Readiness()
@@ -146,7 +149,7 @@ func (p *placer) work(ctx context.Context, v state.View, ready cluster.Readiness
 			continue
 		}
 		a := p.attempt(o)
-		in := placement{object: o, manifest: a.manifest, view: v, assumed: assumed, ready: ready, measured: measured, prepared: p.reserved[name].Node}
+		in := placement{object: o, manifest: a.manifest, view: v, assumed: assumed, ready: ready, measurer: p.Measurer, measured: measured, prepared: p.reserved[name].Node}
 		s := a.next(in)
 		if s.verb == create && !fresh && a.manifest.NodeName() == "" { // pods that only wait must not keep the nodes busy
 			measured, fresh = p.Measurer.Fresh(ctx), true

@@ -36,6 +36,7 @@ type placement struct {
 	view     state.View
 	assumed  state.View // view with the pods that are about to be created
 	ready    cluster.Readiness
+	measurer *cluster.Measurer
 	measured state.Measurements
 	prepared string // the node that has fetched the images for a replacement, or ""
 }
@@ -131,7 +132,7 @@ func (p placement) schedule(s step, preferred string) step {
 		return step{why: err.Error()}
 	}
 	v := p.assumed.WithoutPod(p.object.QualifiedName())
-	r := state.Request{Needs: p.manifest.Needs(), Manifest: p.object.Manifest, To: preferred, Ready: p.ready, Measured: p.measured}
+	r := state.Request{Needs: p.manifest.Needs(), Manifest: p.object.Manifest, To: preferred, Ready: p.measurer.ForArrivals(p.ready), Measured: p.measured}
 	if p.object.Owner.Kind == state.ObjectDaemonSet {
 		r.Open, r.Needs.Daemon = p.manifest.NodeName(), true
 	} else if s.verb == create && preferred == p.volumeNode() {

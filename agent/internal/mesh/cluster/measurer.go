@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"slices"
 
 	"github.com/drover-mesh/drover/state"
 )
@@ -15,7 +16,24 @@ type MeasurementSource interface {
 }
 
 // A Measurer schedules with measurements. One that is nil, or has no source, knows nothing.
-type Measurer struct{ Source MeasurementSource }
+type Measurer struct {
+	Source MeasurementSource
+	Behind func() []string // see [Members.Behind]; may be nil
+}
+
+// ForArrivals is ready without the nodes that are behind. They would not learn of a new pod or a move in time.
+func (m *Measurer) ForArrivals(ready Readiness) Readiness {
+	if m == nil || m.Behind == nil || ready == nil {
+		return ready
+	}
+	behind := m.Behind()
+	return func(node string) string {
+		if slices.Contains(behind, node) {
+			return "it is catching up with the mesh"
+		}
+		return ready(node)
+	}
+}
 
 func (m *Measurer) hasSource() bool { return m != nil && m.Source != nil }
 
@@ -35,9 +53,9 @@ func (m *Measurer) Fresh(ctx context.Context) state.Measurements {
 	return m.Source.Measurements(ctx)
 }
 
-// Schedule sets r.Measured and calls [state.Schedule]. It asks other nodes only if there is a choice to make.
+// Schedule completes r and calls [state.Schedule]. It asks other nodes only if there is a choice to make.
 func (m *Measurer) Schedule(ctx context.Context, v state.View, r *state.Request) state.Decision {
-	r.Measured = m.Cached()
+	r.Measured, r.Ready = m.Cached(), m.ForArrivals(r.Ready)
 	if d := state.Schedule(v, *r); !m.hasSource() || len(d.Nodes) < 2 || !d.Nodes[1].Fits {
 		return d
 	}

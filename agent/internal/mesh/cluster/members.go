@@ -32,21 +32,29 @@ func (m Members) Paths(v state.View) (paths []Path) {
 	return paths
 }
 
+// Behind returns the live nodes that are catching up. Readiness passes them, because their pods and standbys are intact.
+func (m Members) Behind() (names []string) {
+	for _, member := range m.Gossip.Members() {
+		if LagOf(member, "") == quorum.Behind {
+			names = append(names, member.Node)
+		}
+	}
+	return names
+}
+
 // Readiness returns a snapshot of which nodes can take a pod.
 func (m Members) Readiness() Readiness {
-	members := map[string]gossip.Member{}
+	states := map[string]gossip.State{}
 	for _, member := range m.Gossip.Members() {
-		members[member.Node] = member
+		states[member.Node] = member.State
 	}
 	return func(node string) string {
-		switch member, ok := members[node]; {
-		case LagOf(member, "") == quorum.Behind:
-			return "it is catching up with the mesh"
-		case node == m.Self, member.State == gossip.Alive:
+		switch s, ok := states[node]; {
+		case node == m.Self, s == gossip.Alive:
 			return ""
 		case !ok:
 			return "nothing has been heard of it since the agent of " + m.Self + " started"
-		case member.State == gossip.Left:
+		case s == gossip.Left:
 			return "its agent has stopped"
 		}
 		return "it does not answer"

@@ -49,13 +49,18 @@ func (c Client) open(ctx context.Context, kind transport.Kind, t wire.Type, req 
 
 // start sends a request on conn, and takes ownership of conn.
 func (c Client) start(ctx context.Context, conn *transport.Conn, t wire.Type, req Request) (*stream, error) {
-	s := &stream{Conn: conn, cause: func() error { return context.Cause(ctx) }, share: c.Share}
-	s.stop = context.AfterFunc(ctx, func() { conn.Reset(transport.FirstUserCode) })
+	s := c.streamOf(ctx, conn)
 	if err := wire.WriteMessage(conn, t, req); err != nil {
 		s.end()
 		return nil, fmt.Errorf("calling %s: %w", c.Node, s.withCause(err))
 	}
 	return s, nil
+}
+
+func (c Client) streamOf(ctx context.Context, conn *transport.Conn) *stream {
+	s := &stream{Conn: conn, cause: func() error { return context.Cause(ctx) }, share: c.Share}
+	s.stop = context.AfterFunc(ctx, func() { conn.Reset(transport.FirstUserCode) })
+	return s
 }
 
 // stream carries one request and its response.

@@ -1,10 +1,16 @@
 package peer
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
+	"fmt"
+	"io"
 
 	"github.com/drover-mesh/drover/agent/internal/mesh/frame"
+	"github.com/drover-mesh/drover/internal/progress"
+	"github.com/drover-mesh/drover/transport"
+	"github.com/drover-mesh/drover/transport/wire"
 )
 
 // SecretRequest asks a node with the CA key to seal a Secret, or else for the values that a pod needs of one.
@@ -28,8 +34,28 @@ type secretServer interface {
 	Serve(ctx context.Context, peer string, req SecretRequest) (SecretResponse, error)
 }
 
-// Secret sends a request about a Secret.
-func (c Client) Secret(ctx context.Context, req SecretRequest) (SecretResponse, error) {
-	resp, err := c.call(ctx, frame.Secret, Request{Secret: req})
+// largeSecret is the size from which a Secret stays off the control connection.
+const largeSecret = 64 << 10
+
+// Secret sends a request about a Secret of that size, and reports its progress.
+func (c Client) Secret(ctx context.Context, req SecretRequest, size int) (SecretResponse, error) {
+	dial := c.Transport.Dial
+	if size >= largeSecret {
+		dial = c.Transport.DialLarge
+	}
+	var message bytes.Buffer
+	if err := wire.WriteMessage(&message, frame.Secret, Request{Secret: req}); err != nil {
+		return SecretResponse{}, err
+	}
+	conn, err := dial(ctx, c.Node, transport.Move)
+	if err != nil {
+		return SecretResponse{}, err
+	}
+	s := c.streamOf(ctx, conn)
+	defer s.end()
+	if _, err := io.Copy(s, progress.Reader(ctx, &message)); err != nil {
+		return SecretResponse{}, fmt.Errorf("calling %s: %w", c.Node, err)
+	}
+	resp, err := readResponse(progress.Reader(ctx, s))
 	return resp.Secret, err
 }

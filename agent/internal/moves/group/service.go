@@ -112,7 +112,7 @@ func (s Service) members(ctx context.Context, r api.GroupRequest) ([]Member, err
 		}
 		pods = append(pods, p)
 	}
-	members, err := Place(v, withSharers(v, pods), state.Request{To: r.To, Ready: s.Readiness(), Measured: s.Measurer.Fresh(ctx)})
+	members, err := Place(v, withSharers(v, pods), state.Request{To: r.To, Ready: s.Measurer.ForArrivals(s.Readiness()), Measured: s.Measurer.Fresh(ctx)})
 	if err != nil {
 		return nil, cluster.Unchanged(err)
 	}

@@ -43,7 +43,10 @@ type Mesh struct {
 // GetStatus implements [api.Mesh].
 func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 	v := h.State.View()
-	nodes := h.Nodes.list() // no probes: the watchdog calls this too
+	nodes, err := h.Nodes.ListNodes(ctx)
+	if err != nil {
+		return api.Status{}, err
+	}
 	q := h.Quorum.Status()
 	s := api.Status{
 		Node: h.Config.Node, Site: h.Config.Site, Version: h.Version, Started: h.Started,

@@ -35,23 +35,22 @@ type Nodes struct {
 	Transport  *transport.Transport
 }
 
-// ListNodes implements [api.Nodes]. It has the paths probed, for the next time that somebody looks.
-func (h *Nodes) ListNodes(context.Context) ([]api.Node, error) {
-	nodes := h.list()
-	for _, n := range nodes {
-		h.Reachable.Check(n.Name)
+// ProbePaths has the paths to all nodes probed, for the next time that a user looks.
+func (h *Nodes) ProbePaths() {
+	for _, m := range h.Gossip.Members() {
+		h.Reachable.Check(m.Node)
 	}
-	return nodes, nil
 }
 
-func (h *Nodes) list() []api.Node {
+// ListNodes implements [api.Nodes].
+func (h *Nodes) ListNodes(context.Context) ([]api.Node, error) {
 	v := h.State.View()
 	allocated, states := v.Allocations(), h.nodeStates()
 	var out []api.Node
 	for _, n := range v.Nodes() {
 		out = append(out, h.node(n, allocated[n.Name], states))
 	}
-	return out
+	return out, nil
 }
 
 // nodeStates returns the state of each node according to gossip.
@@ -69,7 +68,7 @@ func (h *Nodes) node(n state.Node, allocated state.Allocation, states map[string
 		Name: n.Name, Site: n.Site, Address: n.Addr.String(), Gossip: n.Gossip.String(), State: api.NodeUnknown, Cordoned: n.Cordoned,
 		Alarms: cluster.Alarms(n), Role: role(h.Quorum.Status(), n), Version: version, Arch: n.Arch, Kernel: n.Kernel, CRIU: n.CRIU,
 		Capacity: resources(n.Capacity), Requested: resources(allocated.Requested), Labels: n.Labels(), Pods: allocated.Owned,
-		RTTms: api.Milliseconds(cmp.Or(h.Transport.RTT(n.Name), h.Gossip.RTT(n.Name))),
+		RTTms: api.Milliseconds(cmp.Or(h.Gossip.RTT(n.Name), h.Transport.RTT(n.Name))),
 	}
 	for _, t := range n.Taints {
 		x.Taints = append(x.Taints, t.String())
@@ -187,7 +186,7 @@ func (h *Nodes) explain(ctx context.Context, p state.Pod, r state.Request) (api.
 	if err != nil {
 		return api.Explanation{}, err
 	}
-	r.Ready, r.Measured = h.Readiness(), h.Measurer.Fresh(ctx)
+	r.Ready, r.Measured = h.Measurer.ForArrivals(h.Readiness()), h.Measurer.Fresh(ctx)
 	d := state.Schedule(v, r)
 	if len(d.Nodes) == 0 {
 		return api.Explanation{}, cluster.Unschedulable(what, v, r, d)

@@ -1,9 +1,11 @@
 package images
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"slices"
 	"time"
@@ -39,7 +41,10 @@ type MeshPeers struct {
 // Nodes implements [Peers].
 func (m MeshPeers) Nodes() []string {
 	nodes := m.Members.Alive()
-	slices.SortStableFunc(nodes, func(a, b string) int { return int(m.Transport.RTT(a) - m.Transport.RTT(b)) })
+	distance := func(node string) time.Duration {
+		return cmp.Or(m.Members.Gossip.RTT(node), m.Transport.RTT(node), math.MaxInt64)
+	}
+	slices.SortStableFunc(nodes, func(a, b string) int { return cmp.Compare(distance(a), distance(b)) })
 	return nodes
 }
 

@@ -16,11 +16,12 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/mesh/peer"
 	"github.com/drover-mesh/drover/agent/internal/podconfig"
+	"github.com/drover-mesh/drover/internal/progress"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/transport"
 )
 
-// callTimeout limits a request to one server.
+// callTimeout is how long a request to one server may make no progress.
 const callTimeout = 10 * time.Second
 
 // Service is both ends of the calls.
@@ -77,6 +78,7 @@ func (s *Service) ask(ctx context.Context, what string, req peer.SecretRequest) 
 		return resp, nil
 	}
 	var failures []string
+	stored, _ := s.State.View().Object(state.ObjectKey{Kind: state.ObjectSecret, Namespace: req.Namespace, Name: req.Name})
 	notReady := s.Readiness()
 	for _, n := range s.State.View().Nodes() {
 		if !n.Enrols || n.Name == self.Node {
@@ -84,8 +86,8 @@ func (s *Service) ask(ctx context.Context, what string, req peer.SecretRequest) 
 		}
 		why := notReady(n.Name)
 		if why == "" {
-			call, cancel := context.WithTimeout(ctx, callTimeout)
-			resp, err := peer.Client{Node: n.Name, Transport: s.Transport}.Secret(call, req)
+			call, cancel := progress.WithTimeout(ctx, callTimeout)
+			resp, err := peer.Client{Node: n.Name, Transport: s.Transport}.Secret(call, req, max(len(req.Seal), len(stored.Manifest)))
 			cancel()
 			if err == nil {
 				return resp, nil
@@ -107,7 +109,7 @@ func (s *Service) Serve(ctx context.Context, caller string, req peer.SecretReque
 		return peer.SecretResponse{}, errors.New("in a strict mesh only servers encrypt Secrets: apply it on a server")
 	}
 	if req.Seal == nil { // a former owner must not pass, and the caller must not get an older version than it has seen
-		ctx, cancel := context.WithTimeout(ctx, callTimeout)
+		ctx, cancel := progress.WithTimeout(ctx, callTimeout)
 		defer cancel()
 		if err := s.State.Sync(ctx); err != nil {
 			return peer.SecretResponse{}, err
