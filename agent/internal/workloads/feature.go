@@ -48,7 +48,7 @@ func New(env feature.Env, m mesh.Feature, keys trust.Feature, measured measure.F
 	f.CaughtUp.Run(controller.Run)
 	if !env.Kubernetes {
 		proposer := &cluster.Proposer{State: offline.Local{Mesh: m.LastKnown}, Log: env.Log}
-		changes := &reporter{node: self, state: m.Quorum, send: nodes.report}
+		changes := newReporter(m.Quorum, nodes)
 		f.CaughtUp.Run(changes.run)
 		readiness := &probe.Reporter{Node: self, Proposer: proposer, ListPods: f.Pods.ListPods, Listed: changes.note, Changed: local.Changed, Log: env.Log}
 		f.WithState.First(readiness.Report)

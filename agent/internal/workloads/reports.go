@@ -42,6 +42,10 @@ type reporter struct {
 	changed task.Signal
 }
 
+func newReporter(mesh meshState, peers Peers) *reporter {
+	return &reporter{node: peers.Node, state: mesh, send: peers.report}
+}
+
 // note takes this node's pods, as listed after v was read. It keeps only what the controllers use.
 func (r *reporter) note(v state.View, pods []api.Pod) {
 	report := podReport{Basis: basisOf(v, r.node)}

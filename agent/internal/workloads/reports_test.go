@@ -65,11 +65,19 @@ func TestNodesThatReportAreAskedOnlyBeforeAChange(t *testing.T) {
 			require.NotZero(t, seen.pods[p.UID].readySince)
 		}
 
+		victim := m.View().PodsAt("ams")[0]
+		reporters["fra"].note(m.View(), []api.Pod{{UID: victim.UID, Epoch: victim.Epoch, Phase: api.PodFailed}})
+		synctest.Wait()
+		for range 20 { // nodes are read in random order
+			asks()
+			require.Equal(t, api.PodRunning, seen.pods[victim.UID].Phase, "a node speaks only for its own pods")
+		}
+
 		m.must(readiness(m.View().PodsAt("fra")[0], false))
 		require.Equal(t, []string{"fra"}, asks(), "the state is newer than its report")
-		require.Equal(t, 4, report())
+		require.Equal(t, 5, report())
 		m.elect("ams")
-		require.Equal(t, 7, report(), "a new term needs new reports")
+		require.Equal(t, 8, report(), "a new term needs new reports")
 		require.Empty(t, asks())
 
 		m.silent = "nyc"

@@ -122,7 +122,7 @@ func Methods() map[string]Method {
 		rpc.DrillsInspectPodProcedure:   admin(wholeMesh).reads().immediate(),
 		rpc.DrillsEndDrillProcedure:     admin(wholeMesh).immediate(),
 
-		// Between agents only. Submit itself drops records that speak for another node.
+		// Between agents only. Submit and ReportPods ignore what speaks for another node.
 		rpc.HistoriesSubmitProcedure:      Method{Effect: Routine}.nodes(everyNode),
 		rpc.HistoriesReadProcedure:        Method{Effect: Routine}.nodes(everyNode),
 		rpc.ColdMovesInspectColdProcedure: {Effect: Routine},
