@@ -151,21 +151,16 @@ func runBench(cmd *cobra.Command, o migration.Options, table string) error {
 	return err
 }
 
-// benchInLab runs a benchmark that has one line of status, and prints its result.
-func benchInLab[O, R any](cmd *cobra.Command, o O, run func(context.Context, O, func(string)) (R, error), show func(io.Writer, R) error) error {
+// benchInLab runs a benchmark that has one line of status.
+func benchInLab[O, R any](cmd *cobra.Command, o O, run func(context.Context, O, func(string)) (R, error)) (R, error) {
 	ctx, stop := signal.NotifyContext(cmd.Context(), interrupts()...)
 	defer stop()
 	screen := ui.Screen{Out: cmd.ErrOrStderr(), Width: ui.TerminalWidth(os.Stderr)}
 	r, err := run(ctx, o, screen.Overwrite)
 	screen.Clear()
-	switch {
-	case err != nil && ctx.Err() != nil:
+	if err != nil && ctx.Err() != nil {
 		fmt.Fprintln(cmd.ErrOrStderr(), "drover: interrupted; the lab was removed")
-		return errInterrupted
-	case err != nil:
-		return err
-	case ui.Structured(outputOf(cmd)):
-		return ui.Encode(cmd.OutOrStdout(), outputOf(cmd), r)
+		err = errInterrupted
 	}
-	return show(cmd.OutOrStdout(), r)
+	return r, err
 }

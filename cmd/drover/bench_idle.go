@@ -37,7 +37,13 @@ That takes about six minutes. The lab is always removed at the end. Needs root.`
 				return fmt.Errorf("finding this program: %w", err)
 			}
 			o.Name = cmp.Or(o.Name, fmt.Sprint("bench-", os.Getpid()))
-			return benchInLab(cmd, o, idle.Run, showIdle)
+			r, err := benchInLab(cmd, o, idle.Run)
+			if err != nil {
+				return err
+			} else if ui.Structured(outputOf(cmd)) {
+				return ui.Encode(cmd.OutOrStdout(), outputOf(cmd), r)
+			}
+			return showIdle(cmd.OutOrStdout(), r)
 		},
 	}
 	cmd.Flags().IntVar(&o.Sites, "sites", 5, fmt.Sprintf("`number` of nodes, %d to %d", idle.MinSites, lab.MaxSites))

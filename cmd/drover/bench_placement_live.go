@@ -31,7 +31,13 @@ func addLivePlacement(cmd *cobra.Command) (run func() error) {
 			return badUsage(cmd, err)
 		}
 		o.Name = cmp.Or(o.Name, fmt.Sprint("bench-", os.Getpid()))
-		return benchInLab(cmd, o, live.Run, showLivePlacement)
+		r, err := benchInLab(cmd, o, live.Run)
+		if err != nil {
+			return err
+		} else if ui.Structured(outputOf(cmd)) {
+			return ui.Encode(cmd.OutOrStdout(), outputOf(cmd), r)
+		}
+		return showLivePlacement(cmd.OutOrStdout(), r)
 	}
 }
 

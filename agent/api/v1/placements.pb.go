@@ -234,10 +234,12 @@ const file_placements_proto_rawDesc = "" +
 	"\afailure\x18\x01 \x01(\tR\afailure\"+\n" +
 	"\x11ReportPodsRequest\x12\x16\n" +
 	"\x06report\x18\x01 \x01(\fR\x06report\"\x14\n" +
-	"\x12ReportPodsResponse2\x93\x01\n" +
+	"\x12ReportPodsResponse2H\n" +
 	"\n" +
 	"Placements\x12:\n" +
-	"\x05Place\x12\x17.drover.v1.PlaceRequest\x1a\x18.drover.v1.PlaceResponse\x12I\n" +
+	"\x05Place\x12\x17.drover.v1.PlaceRequest\x1a\x18.drover.v1.PlaceResponse2W\n" +
+	"\n" +
+	"PodReports\x12I\n" +
 	"\n" +
 	"ReportPods\x12\x1c.drover.v1.ReportPodsRequest\x1a\x1d.drover.v1.ReportPodsResponseB5Z3github.com/drover-mesh/drover/agent/api/v1;droverv1b\x06proto3"
 
@@ -262,9 +264,9 @@ var file_placements_proto_goTypes = []any{
 }
 var file_placements_proto_depIdxs = []int32{
 	0, // 0: drover.v1.Placements.Place:input_type -> drover.v1.PlaceRequest
-	2, // 1: drover.v1.Placements.ReportPods:input_type -> drover.v1.ReportPodsRequest
+	2, // 1: drover.v1.PodReports.ReportPods:input_type -> drover.v1.ReportPodsRequest
 	1, // 2: drover.v1.Placements.Place:output_type -> drover.v1.PlaceResponse
-	3, // 3: drover.v1.Placements.ReportPods:output_type -> drover.v1.ReportPodsResponse
+	3, // 3: drover.v1.PodReports.ReportPods:output_type -> drover.v1.ReportPodsResponse
 	2, // [2:4] is the sub-list for method output_type
 	0, // [0:2] is the sub-list for method input_type
 	0, // [0:0] is the sub-list for extension type_name
@@ -285,7 +287,7 @@ func file_placements_proto_init() {
 			NumEnums:      0,
 			NumMessages:   4,
 			NumExtensions: 0,
-			NumServices:   1,
+			NumServices:   2,
 		},
 		GoTypes:           file_placements_proto_goTypes,
 		DependencyIndexes: file_placements_proto_depIdxs,

@@ -44,7 +44,7 @@ func New(env feature.Env, m mesh.Feature, keys trust.Feature, measured measure.F
 		reports: received,
 	}
 
-	f.PeerAPI = []feature.Route{nodes.Handler}
+	f.PeerAPI = []feature.Route{nodes.Handler, nodes.reportHandler}
 	f.CaughtUp.Run(controller.Run)
 	if !env.Kubernetes {
 		proposer := &cluster.Proposer{State: offline.Local{Mesh: m.LastKnown}, Log: env.Log}

@@ -15,7 +15,7 @@ import (
 )
 
 // maxMessage limits a request or response of the Placements service, in bytes.
-const maxMessage = maxReport + 16<<10
+const maxMessage = 16 << 10
 
 // maxReport holds about a thousand pods.
 const maxReport = 512 << 10
@@ -56,7 +56,7 @@ func (p Peers) report(ctx context.Context, leader string, report []byte) error {
 	if leader == p.Node {
 		return p.Reported(ctx, p.Node, report)
 	}
-	client := droverv1connect.NewPlacementsClient(p.Client, "http://"+leader, connect.WithReadMaxBytes(maxMessage))
+	client := droverv1connect.NewPodReportsClient(p.Client, "http://"+leader, connect.WithReadMaxBytes(maxMessage))
 	_, err := client.ReportPods(ctx, &droverv1.ReportPodsRequest{Report: report})
 	return err
 }
@@ -64,6 +64,10 @@ func (p Peers) report(ctx context.Context, leader string, report []byte) error {
 // Handler serves other nodes.
 func (p Peers) Handler(options ...connect.HandlerOption) (path string, h http.Handler) {
 	return droverv1connect.NewPlacementsHandler(placements{p}, connect.WithHandlerOptions(options...), connect.WithReadMaxBytes(maxMessage))
+}
+
+func (p Peers) reportHandler(options ...connect.HandlerOption) (path string, h http.Handler) {
+	return droverv1connect.NewPodReportsHandler(placements{p}, connect.WithHandlerOptions(options...), connect.WithReadMaxBytes(maxReport+maxMessage))
 }
 
 type placements struct{ peers Peers }
@@ -82,7 +86,7 @@ func (h placements) Place(ctx context.Context, req *droverv1.PlaceRequest) (*dro
 	return resp, nil
 }
 
-// ReportPods implements [droverv1connect.PlacementsHandler].
+// ReportPods implements [droverv1connect.PodReportsHandler].
 func (h placements) ReportPods(ctx context.Context, req *droverv1.ReportPodsRequest) (*droverv1.ReportPodsResponse, error) {
 	return new(droverv1.ReportPodsResponse), h.peers.Reported(ctx, api.PeerOf(ctx), req.GetReport())
 }

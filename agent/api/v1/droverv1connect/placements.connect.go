@@ -23,6 +23,8 @@ const _ = connect.IsAtLeastVersion1_13_0
 const (
 	// PlacementsName is the fully-qualified name of the Placements service.
 	PlacementsName = "drover.v1.Placements"
+	// PodReportsName is the fully-qualified name of the PodReports service.
+	PodReportsName = "drover.v1.PodReports"
 )
 
 // These constants are the fully-qualified names of the RPCs defined in this package. They're
@@ -35,16 +37,14 @@ const (
 const (
 	// PlacementsPlaceProcedure is the fully-qualified name of the Placements's Place RPC.
 	PlacementsPlaceProcedure = "/drover.v1.Placements/Place"
-	// PlacementsReportPodsProcedure is the fully-qualified name of the Placements's ReportPods RPC.
-	PlacementsReportPodsProcedure = "/drover.v1.Placements/ReportPods"
+	// PodReportsReportPodsProcedure is the fully-qualified name of the PodReports's ReportPods RPC.
+	PodReportsReportPodsProcedure = "/drover.v1.PodReports/ReportPods"
 )
 
 // PlacementsClient is a client for the drover.v1.Placements service.
 type PlacementsClient interface {
 	// Place fetches the images of an applied pod, and creates the pod on the asked node.
 	Place(context.Context, *v1.PlaceRequest) (*v1.PlaceResponse, error)
-	// ReportPods tells the leader of a change in the calling node's applied pods.
-	ReportPods(context.Context, *v1.ReportPodsRequest) (*v1.ReportPodsResponse, error)
 }
 
 // NewPlacementsClient constructs a client for the drover.v1.Placements service. By default, it uses
@@ -64,19 +64,12 @@ func NewPlacementsClient(httpClient connect.HTTPClient, baseURL string, opts ...
 			connect.WithSchema(placementsMethods.ByName("Place")),
 			connect.WithClientOptions(opts...),
 		),
-		reportPods: connect.NewClient[v1.ReportPodsRequest, v1.ReportPodsResponse](
-			httpClient,
-			baseURL+PlacementsReportPodsProcedure,
-			connect.WithSchema(placementsMethods.ByName("ReportPods")),
-			connect.WithClientOptions(opts...),
-		),
 	}
 }
 
 // placementsClient implements PlacementsClient.
 type placementsClient struct {
-	place      *connect.Client[v1.PlaceRequest, v1.PlaceResponse]
-	reportPods *connect.Client[v1.ReportPodsRequest, v1.ReportPodsResponse]
+	place *connect.Client[v1.PlaceRequest, v1.PlaceResponse]
 }
 
 // Place calls drover.v1.Placements.Place.
@@ -88,21 +81,10 @@ func (c *placementsClient) Place(ctx context.Context, req *v1.PlaceRequest) (*v1
 	return nil, err
 }
 
-// ReportPods calls drover.v1.Placements.ReportPods.
-func (c *placementsClient) ReportPods(ctx context.Context, req *v1.ReportPodsRequest) (*v1.ReportPodsResponse, error) {
-	response, err := c.reportPods.CallUnary(ctx, connect.NewRequest(req))
-	if response != nil {
-		return response.Msg, err
-	}
-	return nil, err
-}
-
 // PlacementsHandler is an implementation of the drover.v1.Placements service.
 type PlacementsHandler interface {
 	// Place fetches the images of an applied pod, and creates the pod on the asked node.
 	Place(context.Context, *v1.PlaceRequest) (*v1.PlaceResponse, error)
-	// ReportPods tells the leader of a change in the calling node's applied pods.
-	ReportPods(context.Context, *v1.ReportPodsRequest) (*v1.ReportPodsResponse, error)
 }
 
 // NewPlacementsHandler builds an HTTP handler from the service implementation. It returns the path
@@ -118,18 +100,10 @@ func NewPlacementsHandler(svc PlacementsHandler, opts ...connect.HandlerOption) 
 		connect.WithSchema(placementsMethods.ByName("Place")),
 		connect.WithHandlerOptions(opts...),
 	)
-	placementsReportPodsHandler := connect.NewUnaryHandlerSimple(
-		PlacementsReportPodsProcedure,
-		svc.ReportPods,
-		connect.WithSchema(placementsMethods.ByName("ReportPods")),
-		connect.WithHandlerOptions(opts...),
-	)
 	return "/drover.v1.Placements/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case PlacementsPlaceProcedure:
 			placementsPlaceHandler.ServeHTTP(w, r)
-		case PlacementsReportPodsProcedure:
-			placementsReportPodsHandler.ServeHTTP(w, r)
 		default:
 			http.NotFound(w, r)
 		}
@@ -143,6 +117,78 @@ func (UnimplementedPlacementsHandler) Place(context.Context, *v1.PlaceRequest) (
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("drover.v1.Placements.Place is not implemented"))
 }
 
-func (UnimplementedPlacementsHandler) ReportPods(context.Context, *v1.ReportPodsRequest) (*v1.ReportPodsResponse, error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("drover.v1.Placements.ReportPods is not implemented"))
+// PodReportsClient is a client for the drover.v1.PodReports service.
+type PodReportsClient interface {
+	// ReportPods tells the leader of a change in the calling node's applied pods.
+	ReportPods(context.Context, *v1.ReportPodsRequest) (*v1.ReportPodsResponse, error)
+}
+
+// NewPodReportsClient constructs a client for the drover.v1.PodReports service. By default, it uses
+// the Connect protocol with the binary Protobuf Codec, asks for gzipped responses, and sends
+// uncompressed requests. To use the gRPC or gRPC-Web protocols, supply the connect.WithGRPC() or
+// connect.WithGRPCWeb() options.
+//
+// The URL supplied here should be the base URL for the Connect or gRPC server (for example,
+// http://api.acme.com or https://acme.com/grpc).
+func NewPodReportsClient(httpClient connect.HTTPClient, baseURL string, opts ...connect.ClientOption) PodReportsClient {
+	baseURL = strings.TrimRight(baseURL, "/")
+	podReportsMethods := v1.File_placements_proto.Services().ByName("PodReports").Methods()
+	return &podReportsClient{
+		reportPods: connect.NewClient[v1.ReportPodsRequest, v1.ReportPodsResponse](
+			httpClient,
+			baseURL+PodReportsReportPodsProcedure,
+			connect.WithSchema(podReportsMethods.ByName("ReportPods")),
+			connect.WithClientOptions(opts...),
+		),
+	}
+}
+
+// podReportsClient implements PodReportsClient.
+type podReportsClient struct {
+	reportPods *connect.Client[v1.ReportPodsRequest, v1.ReportPodsResponse]
+}
+
+// ReportPods calls drover.v1.PodReports.ReportPods.
+func (c *podReportsClient) ReportPods(ctx context.Context, req *v1.ReportPodsRequest) (*v1.ReportPodsResponse, error) {
+	response, err := c.reportPods.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// PodReportsHandler is an implementation of the drover.v1.PodReports service.
+type PodReportsHandler interface {
+	// ReportPods tells the leader of a change in the calling node's applied pods.
+	ReportPods(context.Context, *v1.ReportPodsRequest) (*v1.ReportPodsResponse, error)
+}
+
+// NewPodReportsHandler builds an HTTP handler from the service implementation. It returns the path
+// on which to mount the handler and the handler itself.
+//
+// By default, handlers support the Connect, gRPC, and gRPC-Web protocols with the binary Protobuf
+// and JSON codecs. They also support gzip compression.
+func NewPodReportsHandler(svc PodReportsHandler, opts ...connect.HandlerOption) (string, http.Handler) {
+	podReportsMethods := v1.File_placements_proto.Services().ByName("PodReports").Methods()
+	podReportsReportPodsHandler := connect.NewUnaryHandlerSimple(
+		PodReportsReportPodsProcedure,
+		svc.ReportPods,
+		connect.WithSchema(podReportsMethods.ByName("ReportPods")),
+		connect.WithHandlerOptions(opts...),
+	)
+	return "/drover.v1.PodReports/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case PodReportsReportPodsProcedure:
+			podReportsReportPodsHandler.ServeHTTP(w, r)
+		default:
+			http.NotFound(w, r)
+		}
+	})
+}
+
+// UnimplementedPodReportsHandler returns CodeUnimplemented from all methods.
+type UnimplementedPodReportsHandler struct{}
+
+func (UnimplementedPodReportsHandler) ReportPods(context.Context, *v1.ReportPodsRequest) (*v1.ReportPodsResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("drover.v1.PodReports.ReportPods is not implemented"))
 }

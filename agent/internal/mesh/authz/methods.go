@@ -128,7 +128,7 @@ func Methods() map[string]Method {
 		rpc.ColdMovesInspectColdProcedure: {Effect: Routine},
 		rpc.ColdMovesSendColdProcedure:    {Effect: Routine},
 		rpc.BackupsGetLastStateProcedure:  {Effect: Private},
-		rpc.PlacementsReportPodsProcedure: Method{Effect: Routine}.nodes(everyNode),
+		rpc.PodReportsReportPodsProcedure: Method{Effect: Routine}.nodes(everyNode),
 		rpc.PlacementsPlaceProcedure:      {Effect: Routine},
 
 		rpc.KubeletsGetInventoryProcedure:      Method{Effect: Routine}.nodes(kubernetesNode),
