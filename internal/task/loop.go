@@ -39,7 +39,7 @@ func (l Loop) RunTimed(ctx context.Context, pass func(context.Context) (again ti
 		drain(wake)
 		again, err := pass(ctx)
 		l.Failed.Note(ctx, err)
-		wait := every
+		wait := Align(every)
 		if err != nil {
 			wait, backOff = min(backOff, every), min(2*backOff, every)
 		} else {
@@ -54,6 +54,12 @@ func (l Loop) RunTimed(ctx context.Context, pass func(context.Context) (again ti
 		}
 		cancel()
 	}
+}
+
+// Align shortens an interval by less than a second, so that it ends together with those of other loops. Waking the process costs
+// more than an idle pass.
+func Align(d time.Duration) time.Duration {
+	return d - time.Duration(time.Now().Add(d).UnixNano())%min(d, time.Second)
 }
 
 // drain takes the pending signals, and forgets closed channels.

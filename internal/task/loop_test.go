@@ -56,6 +56,19 @@ func TestLoopWakesOnSignalsButRests(t *testing.T) {
 	})
 }
 
+func TestIdleLoopsWakeTogether(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		Sleep(t.Context(), 123*time.Millisecond)
+		var offsets []int
+		passes(t, Loop{Every: 25 * time.Second}, func(int) (time.Duration, error) {
+			offsets = append(offsets, time.Now().Nanosecond()/1e6)
+			Sleep(t.Context(), 7*time.Millisecond)
+			return 0, nil
+		})
+		require.Equal(t, []int{123, 0, 0}, offsets)
+	})
+}
+
 func TestPollKeepsTheErrorThatSaysWhy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)

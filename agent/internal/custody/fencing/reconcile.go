@@ -25,8 +25,6 @@ const (
 // pods that this node still owns. It replaces a fence that exits, and stops one that has no pods. The fence outlives Run.
 func (f *Enforcer) Run(ctx context.Context) {
 	renewals, views := f.leases.WatchLease(ctx), f.leases.Watch(ctx)
-	tick := time.NewTicker(reconcileInterval)
-	defer tick.Stop()
 	for failed := task.LogOnce(f.log.Error, "could not fence pods"); ; {
 		failed.Note(ctx, f.reconcile(ctx))
 		select {
@@ -39,7 +37,7 @@ func (f *Enforcer) Run(ctx context.Context) {
 		case <-views:
 		case <-f.gone():
 			f.abandonIfExited()
-		case <-tick.C:
+		case <-time.After(task.Align(reconcileInterval)):
 		}
 	}
 }

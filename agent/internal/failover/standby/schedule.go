@@ -7,6 +7,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/checkpoint"
 	"github.com/drover-mesh/drover/agent/internal/node/events"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -50,7 +51,7 @@ const minWait = 100 * time.Millisecond
 func (m *Manager) untilDue() time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	pause, full := pollInterval, m.full()
+	pause, full := task.Align(pollInterval), m.full()
 	for _, r := range m.renewals {
 		if !r.running && (r.urgent || !full) { // otherwise m.ended wakes the loop
 			pause = min(pause, max(time.Until(r.next), minWait))

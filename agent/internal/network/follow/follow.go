@@ -88,7 +88,7 @@ func (l *Loop[P]) Run(ctx context.Context) {
 	loop.RunTimed(ctx, func(ctx context.Context) (time.Duration, error) {
 		check := l.suspect.Swap(false) || time.Until(due) <= 0
 		err := l.apply(ctx, check)
-		wait := loop.Every
+		wait := task.Align(loop.Every)
 		if l.Sooner != nil {
 			wait = min(wait, l.Sooner())
 		}

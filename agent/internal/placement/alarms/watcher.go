@@ -37,7 +37,7 @@ func (w *Watcher) Run(ctx context.Context) {
 
 	d := detector{node: w.Node, sensors: w.Sensors, drainWithin: time.Duration(w.Config.DrainWithin)}
 	standbys := standbyWatch{node: w.Node}
-	for task.Sleep(ctx, sampleEvery) {
+	for task.Sleep(ctx, task.Align(sampleEvery)) {
 		v := w.Proposer.View()
 		alarms := standbys.sample(time.Now(), v)
 		if w.Config.Watch {

@@ -39,7 +39,7 @@ type Reporter struct {
 // Run reports until ctx ends.
 func (r *Reporter) Run(ctx context.Context) {
 	task.Loop{Wake: task.On(r.Changed.Watch(ctx)), Rest: restInterval}.RunTimed(ctx, func(ctx context.Context) (again time.Duration, _ error) {
-		if r.Report(ctx); r.failing || !r.steady {
+		if r.Report(ctx); !r.steady {
 			again = reportInterval
 		}
 		return again, nil
