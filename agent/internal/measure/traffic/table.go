@@ -29,8 +29,6 @@ const (
 )
 
 const (
-	// maxElements limits each set. A full set takes no new keys until old ones expire.
-	maxElements    = 1 << 15
 	enteredTimeout = time.Minute
 	probeTimeout   = 10 * time.Second
 	// probePriority identifies the agent's probes. A packet mark would affect the host's policy routing.
@@ -94,6 +92,8 @@ func families(c nft.Change) []family {
 	}
 }
 
+// addSets gives the sets no size, because the kernel would allocate that many buckets and scan them every second. Its own limit is
+// 65,535. A full set takes no new keys until old ones expire.
 func (f family) addSets(l layout, timeout time.Duration) error {
 	pair := nftables.MustConcatSetType(f.addrType, f.addrType)
 	for _, s := range []*nftables.Set{
@@ -102,7 +102,7 @@ func (f family) addSets(l layout, timeout time.Duration) error {
 		{Name: enteredSet, KeyType: pair, Timeout: enteredTimeout},
 		{Name: probeSet, KeyType: nftables.MustConcatSetType(f.addrType, nftables.TypeInetService), Timeout: probeTimeout},
 	} {
-		s.Table, s.Name, s.Dynamic, s.HasTimeout, s.Size = f.Table, s.Name+f.suffix, true, true, maxElements
+		s.Table, s.Name, s.Dynamic, s.HasTimeout = f.Table, s.Name+f.suffix, true, true
 		if err := f.Conn.AddSet(s, nil); err != nil {
 			return err
 		}
