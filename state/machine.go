@@ -56,6 +56,16 @@ type tables struct {
 // New returns an empty machine.
 func New() *Machine { return &Machine{seen: map[string]outcome{}} }
 
+// NewAt returns a machine that continues from v.
+func NewAt(v View) *Machine {
+	m := v.draft()
+	m.t.outcomes, m.seen = nil, map[string]outcome{}
+	for _, o := range v.t.outcomes {
+		m.remember(o)
+	}
+	return m
+}
+
 // Apply executes a command, or refuses it and changes no record.
 func (m *Machine) Apply(c Command) Result {
 	m.t.index++

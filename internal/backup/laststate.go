@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io/fs"
 	"log/slog"
 	"os"
@@ -23,7 +24,7 @@ import (
 	"github.com/drover-mesh/drover/transport"
 )
 
-// LastStateFile is in the state directory, and has the last state that the node saw. It serves a restore, and a start without a quorum.
+// LastStateFile is in the state directory, and has the last state that the node saw. It serves a restore, and the next start.
 const LastStateFile = "last-state"
 
 // saveEvery is how often changes that don't concern this node are saved. Edge hosts have flash that wears out.
@@ -62,7 +63,7 @@ func (s *Service) Run(ctx context.Context) {
 	}
 	failed := task.LogOnce(s.Log.Warn, "could not save the state for a restore of the mesh")
 	for running := true; running; {
-		running = task.Sleep(ctx, time.Second) // a watch would write during the freeze of each move
+		running = task.Sleep(ctx, task.Align(time.Second)) // a watch would write during the freeze of each move
 		failed.Note(context.WithoutCancel(ctx), s.save(time.Now(), !running))
 	}
 }
@@ -72,10 +73,8 @@ func (s *Service) path() string { return filepath.Join(s.Config.StateDir, LastSt
 // newest returns the current state, or the saved one if that is newer. The caller holds s.mu.
 func (s *Service) newest() (v state.View, generation uint64) {
 	s.load.Do(func() {
-		data, err := bounded.ReadFile(s.path(), maxArchive)
-		if err == nil {
-			s.saved, s.generation, err = parseLastState(data)
-		}
+		var err error
+		s.saved, s.generation, err = readLastState(s.path())
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			s.Log.Warn("ignoring the state that was saved for a restore of the mesh", "file", s.path(), "err", err)
 		}
@@ -101,10 +100,27 @@ func (s *Service) Last() (v state.View, saved time.Time) {
 	return v, saved
 }
 
+// SavedState returns the state that is saved in a state directory, or else an empty one.
+func SavedState(dir string) state.View {
+	v, _, _ := readLastState(filepath.Join(dir, LastStateFile)) // the Service logs the error
+	return v
+}
+
+func readLastState(path string) (v state.View, generation uint64, err error) {
+	data, err := bounded.ReadFile(path, maxArchive)
+	if err != nil {
+		return v, 0, err
+	}
+	return parseLastState(data)
+}
+
 func parseLastState(data []byte) (state.View, uint64, error) {
 	var last droverv1.LastState
 	if err := proto.Unmarshal(data, &last); err != nil {
 		return state.View{}, 0, err
+	}
+	if sum := last.GetChecksum(); sum != 0 && sum != crc32.ChecksumIEEE(last.GetSnapshot()) {
+		return state.View{}, 0, errors.New("its checksum is wrong")
 	}
 	v, err := parseState(last.GetSnapshot())
 	return v, last.GetGeneration(), err
@@ -127,7 +143,7 @@ func (s *Service) save(now time.Time, stopping bool) error {
 	if err != nil {
 		return err
 	}
-	data, err := proto.Marshal(&droverv1.LastState{Snapshot: snapshot, Generation: generation})
+	data, err := proto.Marshal(&droverv1.LastState{Snapshot: snapshot, Generation: generation, Checksum: crc32.ChecksumIEEE(snapshot)})
 	if err == nil {
 		err = durable.WriteFile(s.path(), data, 0o600)
 	}

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"os"
@@ -13,6 +14,17 @@ import (
 	"github.com/drover-mesh/drover/configs"
 	"github.com/drover-mesh/drover/state"
 )
+
+func TestAnAlteredLastStateIsIgnored(t *testing.T) {
+	s := server(t, &fakeMesh{view: prod(t)})
+	require.NoError(t, s.save(noon, true))
+	intact := func() uint64 { return SavedState(s.Config.StateDir).Index() }
+	require.Equal(t, s.Mesh.View().Index(), intact())
+	data, err := os.ReadFile(s.path())
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(s.path(), bytes.Replace(data, []byte("fra"), []byte("frc"), 1), 0o600))
+	require.Zero(t, intact())
+}
 
 func TestTheLastStateOutlivesTheAgent(t *testing.T) {
 	mesh := &fakeMesh{view: prod(t), leader: "ams"}

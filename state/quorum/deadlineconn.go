@@ -17,7 +17,8 @@ func (p deadlineConn) Read(b []byte) (int, error) {
 	if err := p.SetReadDeadline(time.Now().Add(p.read)); err != nil {
 		return 0, err
 	}
-	return p.Conn.Read(b)
+	n, err := p.Conn.Read(b)
+	return n, plainTimeout(err)
 }
 
 func (p deadlineConn) Write(b []byte) (n int, err error) {
@@ -27,8 +28,16 @@ func (p deadlineConn) Write(b []byte) (n int, err error) {
 		}
 		wrote, err := p.Conn.Write(b[n:min(n+maxPart, len(b))])
 		if n += wrote; err != nil && (wrote == 0 || !errors.Is(err, os.ErrDeadlineExceeded)) {
-			return n, err
+			return n, plainTimeout(err)
 		}
 	}
 	return n, nil
+}
+
+// plainTimeout gives all timeouts one text. Raft's codec keeps nothing else of an error, and QUIC has a text of its own.
+func plainTimeout(err error) error {
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		return os.ErrDeadlineExceeded
+	}
+	return err
 }

@@ -61,6 +61,7 @@ func (f *feed) serve(c net.Conn) {
 	}) {
 		return
 	}
+	h.Node = cmp.Or(peerOf(c), h.Node) // so that a node has one pin, whatever it calls itself
 	if h.Large {
 		conn.write = f.timing.largeTimeout()
 	}
@@ -96,7 +97,7 @@ func (t *feedSession) run(ctx context.Context) error {
 	changed := t.machine.viewCache.watch(ctx)
 	t.beat = time.NewTicker(t.timing.beat())
 	defer t.beat.Stop()
-	if err := t.sendInfo(); err != nil {
+	if err := errors.Join(t.sendInfo(), t.acceptSaved()); err != nil {
 		return err
 	}
 	for ctx.Err() == nil {

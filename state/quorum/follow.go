@@ -10,12 +10,14 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/drover-mesh/drover/state"
 )
 
 const (
 	// seekAtMost is the longest interval between attempts to switch to a better server.
 	seekAtMost = 30 * time.Second
-	// askPeersAfter is the interval between queries of all peers while no known server responds.
+	// askPeersAfter is the interval between queries of other nodes while no known server responds.
 	askPeersAfter = 5 * time.Second
 )
 
@@ -23,6 +25,7 @@ const (
 type follower struct {
 	*Quorum
 	machine   *machine
+	saved     atomic.Pointer[state.View] // see Config.Saved; nil once the machine has a state
 	queried   time.Time
 	suspected chan struct{} // signals that the current server may be unreachable
 	newLeader notifier
@@ -60,6 +63,7 @@ func (s *session) close() { _ = s.conn.Close() }
 
 // run follows one server after another until ctx ends.
 func (f *follower) run(ctx context.Context) {
+	f.loadSaved()
 	var s *session
 	wait := f.cfg.timing.retry
 	for ctx.Err() == nil {
@@ -101,9 +105,9 @@ func (f *follower) connect(ctx context.Context) *session {
 	}
 	switch {
 	case len(known) == 0: // take the first answer, so as not to wait for a node that is down
-		f.queryNodesUntil(ctx, f.knownNodes(), nodeInfo.namesServers)
+		f.queryNodesUntil(ctx, f.contacts(), nodeInfo.namesServers)
 	case time.Since(f.queried) > askPeersAfter:
-		f.queryNodes(ctx, f.knownNodes()) // they may know other servers
+		f.queryNodes(ctx, f.contacts()) // they may know other servers
 		f.queried = time.Now()
 	}
 	return nil
@@ -153,6 +157,9 @@ func (f *follower) dial(ctx context.Context, node string, led, large bool) (*ses
 func (f *follower) handshake(s *session, led bool) error {
 	s.r = bufio.NewReaderSize(s, maxPart)
 	h := hello{Node: f.cfg.Node, At: positionOf(f.machine.view()), Deflate: true, Frugal: true, Large: s.large}
+	if saved := f.saved.Load(); saved != nil {
+		h.Saved = positionOf(*saved)
+	}
 	if err := writeMessage(s.conn, frameHello, h); err != nil {
 		return err
 	}

@@ -20,6 +20,7 @@ const (
 	frameEntry    = 5 // the index (eight bytes, big-endian) and the encoded command
 	frameBeat     = 6 // padding; the server info is unchanged
 	frameSwitch   = 7 // empty; the follower continues on a large stream, or leaves one
+	frameResume   = 8 // empty; the entries continue from hello.Saved
 )
 
 const (
@@ -45,6 +46,8 @@ type hello struct {
 	Frugal bool `json:"frugal,omitempty"`
 	// Large means that the stream is from Config.DialLarge.
 	Large bool `json:"large,omitempty"`
+	// Saved is the position of Config.Saved, while the follower has no other state.
+	Saved position `json:"saved,omitzero"`
 }
 
 // serverInfo is a server's view of the mesh. It doubles as a heartbeat.

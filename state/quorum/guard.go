@@ -97,12 +97,20 @@ func (q *Quorum) checkServer(node string) error {
 	return fmt.Errorf("%w: %s is not known as a server", ErrNotProposed, node)
 }
 
+// peerOf returns the authenticated name of the node that has opened a stream, or "".
+func peerOf(c net.Conn) string {
+	switch c := c.(type) {
+	case *conn:
+		return peerOf(c.Conn)
+	case interface{ Peer() string }:
+		return c.Peer()
+	}
+	return ""
+}
+
 // admitStream returns an error if the node that has opened a stream may not use it.
 func (q *Quorum) admitStream(c net.Conn, k Kind) error {
-	var node string
-	if proven, ok := c.(interface{ Peer() string }); ok {
-		node = proven.Peer()
-	}
+	node := peerOf(c)
 	if q.trusts(node) {
 		return nil
 	}

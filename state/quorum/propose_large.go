@@ -10,8 +10,8 @@ import (
 
 func (r request) large() bool { return len(r.Command) >= largeCommand }
 
-// upload is attempt for a large command, which must cross a link only once. It takes one route at a time, and only when a barrier
-// shows that a leader can commit. sent means that an earlier upload may have arrived.
+// upload makes one attempt to propose a large command, which must cross a link only once. It takes one route at a time, and only when
+// a barrier shows that a leader can commit. sent means that an earlier upload may have arrived.
 func (q *Quorum) upload(ctx context.Context, r request, sent bool) (answer, error) {
 	barrier, err := q.ask(ctx, request{Barrier: true})
 	if err == nil && sent {

@@ -45,6 +45,8 @@ type Config struct {
 	Bootstrap []Server
 	// Peers returns the nodes that are reachable now. They are asked when no known server responds. It may be nil.
 	Peers func() []string
+	// Saved returns a View that a plain node had before this start, so that it may not need a snapshot. It may be nil.
+	Saved func() state.View
 	// DeadAfter is how long a server may be unreachable before it loses its vote, provided that three voters remain and a
 	// majority of them responds. It rejoins automatically when it returns. 0 means never.
 	DeadAfter time.Duration

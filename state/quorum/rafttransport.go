@@ -82,7 +82,7 @@ func (t *raftTransport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress,
 
 // note records how a large call has ended, and returns err. A broken link says nothing about the server.
 func (t *raftTransport) note(to raft.ServerAddress, err error, rejected bool) error {
-	if rejected || err != nil && strings.HasSuffix(err.Error(), os.ErrDeadlineExceeded.Error()) { // the codec's errors wrap nothing
+	if rejected || err != nil && strings.HasSuffix(err.Error(), os.ErrDeadlineExceeded.Error()) { // see plainTimeout
 		t.failing.Store(string(to), nil)
 	} else if err == nil {
 		t.failing.Delete(string(to))

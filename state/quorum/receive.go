@@ -38,12 +38,17 @@ func (f *follower) receive(s *session) error {
 		case frameBeat:
 		case frameSwitch:
 			err = errSwitch
+		case frameResume:
+			err = f.resumeSaved()
 		case frameEntry:
 			err = f.apply(payload)
 		case frameSnapshot:
 			err = f.restore(payload, s.r)
 		default:
 			err = fmt.Errorf("frame of type %d", kind)
+		}
+		if f.machine.view().Index() > 0 {
+			f.saved.Store(nil)
 		}
 		if err != nil {
 			return err

@@ -66,7 +66,9 @@ type LastState struct {
 	// The current leader, if there is one.
 	Leader string `protobuf:"bytes,3,opt,name=leader,proto3" json:"leader,omitempty"`
 	// The gossip keys that the node accepts, since they may have been rotated after the backup.
-	GossipKeys    [][]byte `protobuf:"bytes,4,rep,name=gossip_keys,json=gossipKeys,proto3" json:"gossip_keys,omitempty"`
+	GossipKeys [][]byte `protobuf:"bytes,4,rep,name=gossip_keys,json=gossipKeys,proto3" json:"gossip_keys,omitempty"`
+	// The CRC-32 of the snapshot. Only the file last-state has it, unless an older agent wrote that.
+	Checksum      uint32 `protobuf:"fixed32,5,opt,name=checksum,proto3" json:"checksum,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -129,12 +131,19 @@ func (x *LastState) GetGossipKeys() [][]byte {
 	return nil
 }
 
+func (x *LastState) GetChecksum() uint32 {
+	if x != nil {
+		return x.Checksum
+	}
+	return 0
+}
+
 var File_backups_proto protoreflect.FileDescriptor
 
 const file_backups_proto_rawDesc = "" +
 	"\n" +
 	"\rbackups.proto\x12\tdrover.v1\"\x15\n" +
-	"\x13GetLastStateRequest\"\x80\x01\n" +
+	"\x13GetLastStateRequest\"\x9c\x01\n" +
 	"\tLastState\x12\x1a\n" +
 	"\bsnapshot\x18\x01 \x01(\fR\bsnapshot\x12\x1e\n" +
 	"\n" +
@@ -142,7 +151,8 @@ const file_backups_proto_rawDesc = "" +
 	"generation\x12\x16\n" +
 	"\x06leader\x18\x03 \x01(\tR\x06leader\x12\x1f\n" +
 	"\vgossip_keys\x18\x04 \x03(\fR\n" +
-	"gossipKeys2O\n" +
+	"gossipKeys\x12\x1a\n" +
+	"\bchecksum\x18\x05 \x01(\aR\bchecksum2O\n" +
 	"\aBackups\x12D\n" +
 	"\fGetLastState\x12\x1e.drover.v1.GetLastStateRequest\x1a\x14.drover.v1.LastStateB5Z3github.com/drover-mesh/drover/agent/api/v1;droverv1b\x06proto3"
 

@@ -147,7 +147,7 @@ func (f *Feature) openQuorum(ctx context.Context, env feature.Env, committed fun
 	streams := cluster.RaftStreams{Transport: f.Transport}
 	f.Quorum, err = quorum.Open(ctx, quorum.Config{
 		Node: c.Node, Dir: env.Node.StatePath("raft"),
-		Server: c.Role == configs.Server, Bootstrap: servers, Peers: f.Members.Alive,
+		Server: c.Role == configs.Server, Bootstrap: servers, Peers: f.Members.Alive, Saved: func() state.View { return backup.SavedState(c.StateDir) },
 		DeadAfter: time.Duration(c.DeadServerAfter), Lease: time.Duration(c.Lease), Clock: cluster.Clocks, Committed: committed,
 		Dial: streams.Dial, Listen: streams.Listen, Forward: cluster.Forwarder{Peers: f.Peers}.Forward, Guard: f.Guard, Log: log,
 		DialLarge: streams.DialLarge, ForwardLarge: cluster.NewForwarder(f.Transport.DialLarge).Forward,
