@@ -152,7 +152,8 @@ func (m *Mesh) listen(ctx context.Context, meta []byte) error {
 	// A mesh has tens of nodes, not thousands, so probing twice as often as memberlist's WAN default costs little. A dead node
 	// is detected in about 17 s. A probe may still take 2 s, enough for a slow satellite link and one lost packet.
 	c.ProbeInterval, c.ProbeTimeout = 2500*time.Millisecond, 2*time.Second
-	c.PushPullInterval = 0 // see runSyncs
+	c.PushPullInterval = 0      // see runSyncs
+	c.EnableCompression = false // it allocates 64 KiB for each packet, and most are too small to shrink
 	c.UDPBufferSize = maxPayload
 	c.TCPTimeout = 10 * time.Second
 	c.DeadNodeReclaimTime = 30 * time.Second // a host may come back with another address

@@ -17,6 +17,8 @@ const (
 	// retryLost is how often one missing peer is retried. memberlist forgets dead members after a minute, so a longer partition
 	// would otherwise never heal.
 	retryLost = 20 * time.Second
+	// directJoins is how many peers a node joins although it has heard of them meanwhile. They know of it sooner than by a broadcast.
+	directJoins = 8
 	// syncPerMember times the number of members is the interval between exchanges of the whole membership. So their cost is the same
 	// in any mesh. memberlist's own interval grows only with the logarithm.
 	syncPerMember = time.Minute
@@ -30,8 +32,10 @@ func (m *Mesh) runJoins(ctx context.Context) {
 		if !alone && len(missing) > 0 {
 			missing = missing[rand.IntN(len(missing)):][:1]
 		}
-		for _, addr := range missing {
-			m.join(ctx, addr)
+		for i, addr := range missing {
+			if still, _ := m.missing(); i < directJoins || slices.Contains(still, addr) {
+				m.join(ctx, addr)
+			}
 		}
 		wait := retryLost
 		if _, alone := m.missing(); alone {

@@ -22,11 +22,14 @@ func (m Members) Alive() (names []string) {
 	return names
 }
 
-// Paths returns the paths to the other nodes that are alive. Any server may be the next leader.
+// Paths returns the paths to the other nodes that are alive. Any server may be the next leader. A detached node casts doubt only on
+// paths with a server at one end: when the leader is lost, all nodes are detached.
 func (m Members) Paths(v state.View) (paths []Path) {
+	self, _ := v.Node(m.Self)
 	for _, member := range m.Gossip.Members() {
 		if n, _ := v.Node(member.Node); member.State == gossip.Alive && member.Node != m.Self {
-			paths = append(paths, Path{Node: member.Node, Needed: n.Server, Suspect: quorum.Lag(member.Lag) == quorum.Detached})
+			detached := quorum.Lag(member.Lag) == quorum.Detached
+			paths = append(paths, Path{Node: member.Node, Needed: n.Server, Suspect: detached && (n.Server || self.Server)})
 		}
 	}
 	return paths

@@ -1,9 +1,12 @@
 package images
 
 import (
+	"context"
+	"fmt"
 	"log/slog"
 	"runtime"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -150,4 +153,41 @@ func TestANameIsForgottenWithItsLastImage(t *testing.T) {
 	f.fails("fra", "its newest build was added on ams")
 	remove("fra")
 	require.Empty(t, f.mesh.View().Builds(f.name))
+}
+
+// crowd adds 50 nearer nodes without images.
+type crowd struct {
+	Peers
+	asked atomic.Int64
+}
+
+func (c *crowd) Nodes() (names []string) {
+	for i := range 50 {
+		names = append(names, fmt.Sprint("site-", i))
+	}
+	return append(names, c.Peers.Nodes()...)
+}
+
+func (c *crowd) Image(ctx context.Context, node, name string) (volumes.Image, error) {
+	if c.asked.Add(1); !slices.Contains(c.Peers.Nodes(), node) {
+		return volumes.Image{}, volumes.ErrNotFound
+	}
+	return c.Peers.Image(ctx, node, name)
+}
+
+func TestALargeMeshIsAskedOnlyIfTheNodeOfABuildIsGone(t *testing.T) {
+	f := newFleet(t)
+	want := f.publish("ams")
+	queries := func(node string) int64 {
+		fetcher := f.at(node)
+		peers := &crowd{Peers: fetcher.Peers}
+		fetcher.Peers = peers
+		got, err := fetcher.Ensure(t.Context(), f.name, pullNever, nil)
+		require.NoError(t, err)
+		require.Equal(t, want.Digest, got.Digest)
+		return peers.asked.Load()
+	}
+	require.EqualValues(t, nearPeers+1, queries("fra"))
+	f.down = []string{"ams"}
+	require.EqualValues(t, nearPeers+51, queries("nyc"))
 }

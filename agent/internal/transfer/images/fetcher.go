@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 
@@ -174,9 +175,26 @@ func (f *Fetcher) ask(ctx context.Context, nodes []string, name oci.Name) task.A
 	})
 }
 
+// nearPeers is how many nodes are asked first for a known build, besides the one that has added it. In a rollout all nodes ask at once.
+const nearPeers = 3
+
 // fromPeers copies the requested build from other nodes. Without one, the most recently tagged image wins, which may be local.
 func (f *Fetcher) fromPeers(ctx context.Context, pull PullRequest, local volumes.Image) (volumes.Image, error) {
-	name, nodes := pull.Name, f.Peers.Nodes()
+	nodes := f.Peers.Nodes()
+	if pull.build != nil && len(nodes) > 2*nearPeers {
+		first := slices.Clone(nodes[:nearPeers])
+		if slices.Contains(nodes[nearPeers:], pull.build.Node) {
+			first = append(first, pull.build.Node)
+		}
+		if image, err := f.fromNodes(ctx, first, pull, local); err == nil || errors.Is(err, volumes.ErrFull) {
+			return image, err
+		}
+	}
+	return f.fromNodes(ctx, nodes, pull, local)
+}
+
+func (f *Fetcher) fromNodes(ctx context.Context, nodes []string, pull PullRequest, local volumes.Image) (volumes.Image, error) {
+	name := pull.Name
 	if len(nodes) == 0 && local.Name == "" {
 		return volumes.Image{}, errors.New("no other node is online")
 	}
