@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // large marks the kind of a stream from [Transport.DialLarge].
@@ -15,6 +17,13 @@ const (
 	// tcpDialRTTs and tcpDialSlack limit how long it waits for TCP before it continues on QUIC.
 	tcpDialRTTs  = 6
 	tcpDialSlack = 200 * time.Millisecond
+	// On a path that holds less than fastFlight bytes, a large stream has in flight what the path delivers in two round trips and
+	// largeQueue, but at least minFlight. BBR alone starts with enough to queue for a second at 256 kbit/s, which deposes a leader.
+	minFlight  = 4 << 10
+	fastFlight = 32 << 10
+	largeQueue = 100 * time.Millisecond
+	// flightPoll is how often it then looks for room. The kernel has no event for that.
+	flightPoll = 5 * time.Millisecond
 )
 
 // DialLarge is Dial for a stream of a control kind that will carry much data. The kind's usual listener gets it, but it is wide,
@@ -43,4 +52,22 @@ func (s *spread) awaitTCP() {
 	case <-s.over:
 	case <-timeout.C:
 	}
+}
+
+// writeGently writes b, and keeps the queue of a slow path short.
+func (c *tcpConn) writeGently(b []byte) (n int, err error) {
+	for n < len(b) && err == nil {
+		info, room := c.count(), len(b)-n
+		horizon := 2*time.Duration(info.Min_rtt)*time.Microsecond + largeQueue
+		if allowed := max(minFlight, int(float64(info.Delivery_rate)*horizon.Seconds())); allowed < fastFlight {
+			room = min(room, allowed-int((info.Unacked-info.Sacked)*info.Snd_mss+info.Notsent_bytes))
+		}
+		if room < min(len(b)-n, minFlight/2) {
+			err = task.Pause(c.ctx, flightPoll)
+			continue
+		}
+		room, err = c.tls.Write(b[n : n+room])
+		n += room
+	}
+	return n, err
 }

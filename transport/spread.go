@@ -178,10 +178,10 @@ func (s *spread) Write(p []byte) (n int, err error) {
 		}
 		segment = binary.BigEndian.AppendUint32(segment[:0], s.next)
 		segment = binary.BigEndian.AppendUint32(segment, uint32(len(part)))
-		s.full <- append(segment, part...)
-		s.next++
 		s.sent += len(part)
 		s.considerTCP()
+		s.full <- append(segment, part...)
+		s.next++
 		s.main.session.payloadSent.Add(int64(len(part)))
 		if n += len(part); n == len(p) {
 			return n, nil

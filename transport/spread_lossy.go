@@ -25,7 +25,11 @@ func (s *session) prefersTCP() bool {
 // considerTCP moves the stream to TCP if that suits its path. QUIC carries it until a connection is there. s.writing is held.
 func (s *spread) considerTCP() {
 	session := s.main.session
-	if s.sent < tcpFrom || s.wantsTCP.Load() {
+	from := tcpFrom
+	if s.main.Large() {
+		from = minFlight
+	}
+	if s.sent < from || s.wantsTCP.Load() {
 		return
 	}
 	if s.main.Large() && !session.path.tcp.blocked.active() {
@@ -71,12 +75,16 @@ func (s *spread) useTCP(c *tcpConn) {
 	defer close(finished)
 	session.transport.wg.Go(func() { s.superviseTCP(c, finished) })
 
+	write := c.tls.Write
+	if s.main.Large() {
+		write = c.writeGently
+	}
 	begun, delivered := false, c.count().Delivered
 	err := s.pump(nil, func() int { return tcpTrain }, func(train []byte) (int64, error) {
 		if !begun {
 			begun, train = true, append(s.id[:len(s.id):len(s.id)], train...)
 		}
-		if _, err := s.main.paced(c.tls.Write, train, s.over); err != nil {
+		if _, err := s.main.paced(write, train, s.over); err != nil {
 			return 0, err
 		}
 		info, before := c.count(), delivered
