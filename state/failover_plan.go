@@ -15,6 +15,8 @@ type Loss struct {
 	At   time.Time
 	// Ready is as in [Request]. It may be nil.
 	Ready func(node string) (why string)
+	// ReadyForRestart replaces Ready for a pod that can restart anywhere, and so can be choosier. It may be nil.
+	ReadyForRestart func(node string) (why string)
 	// Measured is as in [Request].
 	Measured Measurements
 }
@@ -116,6 +118,8 @@ func (d failoverPlanner) place(pod Pod) (node, checkpoint, why string) {
 			return "", "", "there was no standby of it yet: it waits for " + pod.Node
 		}
 		r.Fresh, r.To, checkpoint = false, pod.Standby.Node, pod.Standby.Checkpoint
+	} else if d.ReadyForRestart != nil {
+		r.Ready = d.ReadyForRestart
 	}
 	decision := Schedule(d.view, r)
 	if decision.Node == "" {

@@ -119,3 +119,13 @@ func TestFailoverNeedsNoRoundTrips(t *testing.T) {
 		require.Equal(t, c.want, commands[0].(Failover).To, c.bound)
 	}
 }
+
+func TestAPodRestartsOnlyOnANodeThatIsReadyForIt(t *testing.T) {
+	web := placedAt("ams1", "web", Needs{}).(CreatePod)
+	web.Failover = FailoverRestart
+	for behind, want := range map[string]string{"fra": "nyc", "nyc": "fra"} {
+		ready := func(node string) string { return map[string]string{behind: "it is behind"}[node] }
+		commands, _ := Failovers(three(t, web), Loss{Nodes: []string{"ams1", "ams2"}, ReadyForRestart: ready})
+		require.Equal(t, want, commands[0].(Failover).To)
+	}
+}

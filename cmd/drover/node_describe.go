@@ -108,6 +108,8 @@ func nodeConditions(n api.NodeDetails) [][]string {
 		schedulable = []string{"Schedulable", "False", "cordoned and being drained"}
 	case n.Cordoned:
 		schedulable = []string{"Schedulable", "False", "cordoned; to undo: drover node uncordon " + n.Name}
+	case n.Lag == "behind":
+		schedulable = []string{"Schedulable", "False", "it is catching up with the mesh"}
 	}
 	conditions := [][]string{ready, schedulable}
 	for _, alarm := range n.Alarms {

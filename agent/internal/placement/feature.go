@@ -33,7 +33,7 @@ func New(env feature.Env, m mesh.Feature, measured measure.Feature, net network.
 		Owner: keep.Owner, Peers: m.Peers, Proposer: m.Proposer, Quorum: m.Quorum, Reader: m.Reader, Readiness: m.Readiness, Router: net.Router,
 	}
 	rebalancer := &rebalance.Service{
-		Node: self, Config: c.Rebalance, View: move.Dispatch.View, Measure: measured.Measurer.Fresh, Readiness: m.Readiness,
+		Node: self, Config: c.Rebalance, View: move.Dispatch.View, Measure: measured.Measurer.Fresh, Measurer: measured.Measurer, Readiness: m.Readiness,
 		RunningDrill: drill.Service.Running, Mover: move.Groups, Proposer: m.Proposer, Events: env.Events, Log: env.LogFor("rebalance"),
 		Peer: func(node string) *api.Client { return api.NewPeerClient(m.Peers, self, node) },
 	}
@@ -42,7 +42,7 @@ func New(env feature.Env, m mesh.Feature, measured measure.Feature, net network.
 		Sensors: alarms.Host{Proc: "/proc", StateDir: c.StateDir, CgroupParent: c.CgroupParent, Cgroup: env.Driver.Cgroup},
 	}
 	responder := &alarms.Responder{
-		Node: self, Config: c.Health, Proposer: m.Proposer, Readiness: m.Readiness, Measured: measured.Measurer.Cached,
+		Node: self, Config: c.Health, Proposer: m.Proposer, Readiness: m.Readiness, Measured: measured.Measurer.Cached, Measurer: measured.Measurer,
 		WithKubelets: move.Dispatch.WithKubelets, Emit: env.Events.Emit, Log: log,
 		Move: func(ctx context.Context, members []group.Member) error {
 			_, err := move.Groups.Move(ctx, members, api.MoveOptions{}, func(string) api.Progress { return migration.Unobserved{} })

@@ -50,6 +50,7 @@ func (f *Failovers) check() {
 	f.waits = nil // unless a node is still lost
 	outcomes := f.Leader.FailOver(func(v state.View, l state.Loss) (commands []state.Command) {
 		l.Ready, l.Measured = f.Readiness(), f.Measurer.Cached() // a failover waits for no node
+		l.ReadyForRestart = f.Measurer.ForArrivals(l.Ready)
 		commands, stranded = state.Failovers(v, l)
 		f.waits = earlier.next(l.Nodes, time.Now())
 		commands, held := f.waits.hold(v, commands, time.Now())

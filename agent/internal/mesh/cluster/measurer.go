@@ -21,18 +21,25 @@ type Measurer struct {
 	Behind func() []string // see [Members.Behind]; may be nil
 }
 
-// ForArrivals is ready without the nodes that are behind. They would not learn of a new pod or a move in time.
+// ForArrivals extends ready to refuse the nodes that are behind. They would not learn of a new pod or a move in time.
 func (m *Measurer) ForArrivals(ready Readiness) Readiness {
-	if m == nil || m.Behind == nil || ready == nil {
+	behind := m.behind()
+	if len(behind) == 0 || ready == nil {
 		return ready
 	}
-	behind := m.Behind()
 	return func(node string) string {
 		if slices.Contains(behind, node) {
 			return "it is catching up with the mesh"
 		}
 		return ready(node)
 	}
+}
+
+func (m *Measurer) behind() []string {
+	if m == nil || m.Behind == nil {
+		return nil
+	}
+	return m.Behind()
 }
 
 func (m *Measurer) hasSource() bool { return m != nil && m.Source != nil }

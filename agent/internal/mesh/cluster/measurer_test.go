@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/agenttest"
 	"github.com/drover-mesh/drover/state"
 )
@@ -34,4 +35,15 @@ func TestOnlyAChoiceWaitsForMeasurements(t *testing.T) {
 		require.NotEmpty(t, m.Schedule(t.Context(), agenttest.ThreeNodes(t).Machine.View(), &c.request).Node)
 		require.Contains(t, c.request.Measured.Use, c.want)
 	}
+}
+
+func TestNoMoveBeginsOrEndsAtANodeThatIsBehind(t *testing.T) {
+	m, v := Measurer{Behind: func() []string { return []string{"fra"} }}, agenttest.ThreeNodes(t).Machine.View()
+	move := func(from, to string) error {
+		_, err := m.MoveTarget(t.Context(), v, state.Pod{Name: "web", UID: "u", Node: from}, to, api.MoveOptions{}, agenttest.Away())
+		return err
+	}
+	require.NoError(t, move("ams", "nyc"))
+	require.ErrorContains(t, move("fra", "nyc"), "its node fra is catching up")
+	require.Equal(t, []api.Violation{{Field: "fra", Why: "it is catching up with the mesh"}}, api.AsError(move("ams", "fra")).Violations)
 }

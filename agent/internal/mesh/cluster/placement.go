@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/drover-mesh/drover/agent/api"
@@ -15,6 +16,10 @@ type Readiness func(node string) (why string)
 // MoveTarget is [Measurer.ChooseTarget], but accepts the node of a group's member. The coordinator has checked the rules for the whole
 // group, and they need not hold for one member alone.
 func (m *Measurer) MoveTarget(ctx context.Context, v state.View, p state.Pod, to string, o api.MoveOptions, ready Readiness) (string, error) {
+	if slices.Contains(m.behind(), p.Node) { // the pod's pause would last until it has caught up
+		return "", api.Errorf(api.Unavailable, "moving "+p.Name, "its node %s is catching up with the mesh", p.Node).
+			WithCure("try again when drover node ls shows that node as Ready")
+	}
 	if _, isNode := v.Node(to); o.Group != "" && isNode && to != p.Node {
 		return to, nil
 	}

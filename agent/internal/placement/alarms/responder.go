@@ -43,6 +43,7 @@ type Responder struct {
 	Proposer  *cluster.Proposer
 	Readiness func() cluster.Readiness
 	Measured  func() state.Measurements
+	Measurer  *cluster.Measurer
 	// WithKubelets adds the pods that only their kubelets know.
 	WithKubelets func(context.Context, state.View) state.View
 	// Move moves one pod, or several as a group.
@@ -216,7 +217,7 @@ func (r *Responder) attemptOf(p state.Pod) *attempt {
 // many failures, it delays the next try.
 func (r *Responder) choose(s situation, p state.Pod, free []state.Pod, planned map[string]string) []group.Member {
 	a := r.attemptOf(p)
-	req := state.Request{Pod: &p, Ready: s.ready, Planned: planned, Exclude: maps.Clone(a.failed), Measured: r.Measured()}
+	req := state.Request{Pod: &p, Ready: r.Measurer.ForArrivals(s.ready), Planned: planned, Exclude: maps.Clone(a.failed), Measured: r.Measured()}
 	for _, n := range s.view.Nodes() {
 		if mayFail(n) {
 			req.Exclude[n.Name] = "it has an alarm"

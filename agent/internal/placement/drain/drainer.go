@@ -328,7 +328,7 @@ func toReturn(v state.View, node string) (free []state.Pod, blocked []blockedPod
 
 // choose asks the scheduler for a pod's target.
 func (dr *Drainer) choose(ctx context.Context, p state.Pod, r state.Request, trips shortestTrips) (string, *api.Error) {
-	r.Ready, r.Measured = dr.Readiness(), dr.Measurer.Cached()
+	r.Ready, r.Measured = dr.Measurer.ForArrivals(dr.Readiness()), dr.Measurer.Cached()
 	if _, named := dr.Quorum.View().Node(r.To); !named {
 		r.Measured = dr.Measurer.Fresh(ctx)
 	}

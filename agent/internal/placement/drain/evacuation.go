@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/moves/group"
 	"github.com/drover-mesh/drover/state"
 )
@@ -35,6 +36,7 @@ type evacuation struct {
 	options  api.DrainOptions
 	view     func() state.View
 	ready    func(node string) (why string)
+	measurer *cluster.Measurer
 	busy     func(uid string) bool
 	measured state.Measurements
 	dispatch group.Dispatcher
@@ -84,7 +86,7 @@ func (e *evacuation) unreachable(p state.Pod) string {
 }
 
 func (e *evacuation) request(p state.Pod) state.Request {
-	r := state.Request{To: e.options.To, Ready: e.ready, Measured: e.measured, Exclude: map[string]string{}}
+	r := state.Request{To: e.options.To, Ready: e.measurer.ForArrivals(e.ready), Measured: e.measured, Exclude: map[string]string{}}
 	if e.back {
 		r.To, r.Open = p.DrainedFrom, p.DrainedFrom
 		return r
@@ -177,7 +179,7 @@ func (e *evacuation) drain(moving context.Context, progress api.DrainProgress) *
 			return moved, false, err
 		}
 		report, err := e.dispatch.Move(ctx, p, target, api.MoveOptions{}, progress)
-		return report, err != nil && !e.back && targetFailed(e.view(), p, target, e.ready, err), err
+		return report, err != nil && !e.back && targetFailed(e.view(), p, target, e.measurer.ForArrivals(e.ready), err), err
 	}
 	if !e.back { // the targets of an undrain are still cordoned in its dry run
 		d.check = func(ctx context.Context, p state.Pod, target string) (api.Warnings, bool, error) {

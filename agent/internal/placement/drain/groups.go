@@ -89,7 +89,7 @@ func (dr *Drainer) groups(r state.Request) *nodeGroups {
 	return &nodeGroups{
 		view: dr.Quorum.View, mover: &group.Coordinator{Dispatch: dr.Dispatch, Proposer: dr.Proposer},
 		request: func() state.Request {
-			r.Ready, r.Measured = dr.Readiness(), dr.Measurer.Cached()
+			r.Ready, r.Measured = dr.Measurer.ForArrivals(dr.Readiness()), dr.Measurer.Cached()
 			return r
 		},
 	}

@@ -15,7 +15,7 @@ const askTimeout = 30 * time.Second
 // moveOffOther is moveAway for a pod of another node.
 func (dr *Drainer) moveOffOther(ctx context.Context, p state.Pod, target string, progress api.Progress) (api.Report, bool, error) {
 	report, _, err := dr.moveBack(ctx, p, target, progress)
-	return report, err != nil && ctx.Err() == nil && targetFailed(dr.Quorum.View(), p, target, dr.Readiness(), err), err
+	return report, err != nil && ctx.Err() == nil && targetFailed(dr.Quorum.View(), p, target, dr.Measurer.ForArrivals(dr.Readiness()), err), err
 }
 
 // targetFailed reports whether another target might succeed, from the error that a pod's node has returned.

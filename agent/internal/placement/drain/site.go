@@ -96,6 +96,7 @@ func (dr *Drainer) evacuate(ctx context.Context, what string, e *evacuation, pro
 	if e.view, err = dr.siteView(run, v.NodesAt(e.site)); err != nil {
 		return r, nil, err
 	}
+	e.measurer = dr.Measurer
 	e.ready, e.busy, e.measured = func(node string) string { return dr.Readiness()(node) }, dr.Owner.Busy, dr.Measurer.Fresh(run)
 	e.dispatch, e.cold, e.groups = dr.Dispatch, dr.Cold, &group.Coordinator{Dispatch: dr.Dispatch, Proposer: dr.Proposer}
 	e.prepare(run)

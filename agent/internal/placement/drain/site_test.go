@@ -14,6 +14,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
+	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/moves/coldmove"
 	"github.com/drover-mesh/drover/agent/internal/moves/group"
 	"github.com/drover-mesh/drover/internal/task"
@@ -24,6 +25,7 @@ const testRate = 10e6
 
 // siteMesh adds ams2 to the site ams. Its moves take virtual time, and take turns on one link.
 type siteMesh struct {
+	behind []string
 	*drainMesh
 	use  map[string]state.Use
 	link chan struct{}
@@ -113,8 +115,9 @@ func (g siteGroups) Move(ctx context.Context, members []group.Member, _ api.Move
 func (m *siteMesh) evacuate(o api.DrainOptions) (*droverv1.DrainForecast, map[string]string) {
 	e := &evacuation{
 		site: "ams", back: o.Return, options: o, view: m.view, dispatch: m, cold: m, groups: siteGroups{m},
-		busy:  func(string) bool { return false },
-		ready: func(node string) string { return map[string]string{m.down: "it is dead"}[node] },
+		busy:     func(string) bool { return false },
+		ready:    func(node string) string { return map[string]string{m.down: "it is dead"}[node] },
+		measurer: &cluster.Measurer{Behind: func() []string { return m.behind }},
 		measured: state.Measurements{
 			Use:  m.use,
 			Rate: func(_, to string) (float64, bool) { return testRate, to != "nyc" },
@@ -185,6 +188,17 @@ func TestSiteDrainTakesIdlePodsAndVolumes(t *testing.T) {
 		m.evacuate(api.DrainOptions{To: "fra", Parallel: 1, TimeoutMS: 30000})
 		require.Equal(t, []string{"web fra", "cold off fra", "volume data fra"}, m.moves, "a pod that will be late goes last")
 	})
+}
+
+func TestSiteDrainAvoidsANodeThatIsBehind(t *testing.T) {
+	for behind, want := range map[string]string{"fra": "nyc", "nyc": "fra"} {
+		inSite(t, func(t *testing.T, m *siteMesh) {
+			m.add("ams", "web", 1, state.Needs{})
+			m.behind = []string{behind}
+			_, results := m.evacuate(api.DrainOptions{})
+			require.Equal(t, map[string]string{"web": want}, results)
+		})
+	}
 }
 
 func TestSiteDryRun(t *testing.T) {

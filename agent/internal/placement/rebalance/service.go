@@ -38,6 +38,7 @@ type Service struct {
 	// View returns the state with every pod that can be moved.
 	View         func(context.Context) (state.View, error)
 	Measure      func(context.Context) state.Measurements
+	Measurer     *cluster.Measurer
 	Readiness    func() cluster.Readiness
 	RunningDrill func() *api.RunningDrill
 	Peer         func(node string) *api.Client
@@ -161,5 +162,5 @@ func (s *Service) observe(ctx context.Context, sel selection) (state.View, state
 
 func (s *Service) request(v state.View, sel selection, measured state.Measurements) state.RebalanceRequest {
 	only := func(p state.Pod) bool { return !sel.failed[p.UID] && sel.matches(v, p) }
-	return state.RebalanceRequest{Measured: measured, Ready: s.Readiness(), Only: only, MaxMoves: sel.maxMoves}
+	return state.RebalanceRequest{Measured: measured, Ready: s.Measurer.ForArrivals(s.Readiness()), Only: only, MaxMoves: sel.maxMoves}
 }
