@@ -82,6 +82,9 @@ collector on one of those, such as client.`,
 			if options.Conditions, err = wan.ParseConditions(network); err != nil {
 				return err
 			}
+			if !cmd.Flags().Changed("timeout") {
+				options.Timeout = 0
+			}
 			return kubernetes.parse(cmd, options)
 		},
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -132,7 +135,7 @@ collector on one of those, such as client.`,
 	hosts.addFlags(cmd)
 	kubernetes.addFlags(cmd)
 	cmd.Flags().BoolVar(&options.Bare, "bare", false, "start only the hosts: no identities, configuration or agents")
-	cmd.Flags().DurationVar(&options.Timeout, "timeout", time.Minute, "give up and clean up after this `duration`; 5m with --kubernetes")
+	cmd.Flags().DurationVar(&options.Timeout, "timeout", time.Minute, "give up and clean up after this `duration`; 15s a site if that is longer, and 5m with --kubernetes")
 	return cmd
 }
 

@@ -47,9 +47,7 @@ func (k *labKubernetes) parse(cmd *cobra.Command, sites lab.Options) error {
 			return fmt.Errorf("--%s can't be combined with --kubernetes", name)
 		}
 	}
-	if k.options.Lab = sites; !cmd.Flags().Changed("timeout") {
-		k.options.Lab.Timeout = 0
-	}
+	k.options.Lab = sites
 	for _, text := range k.clusters {
 		name, nodes, ok := strings.Cut(text, "=")
 		if !ok {

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -131,26 +132,46 @@ log: {level: debug, format: text}
 `, me.Name, me.Address, quicPort, gossipPort, strings.Join(join, ", "), strings.Join(servers, ", "), l.plan.PodCIDR, l.plan.Overlay)
 }
 
+// startAtOnce is how many agents start together. The others follow one by one: unlike real hosts, they share a few cores.
+const startAtOnce = 12
+
 // startAgents starts all agents and waits until each is ready.
 func (l *Lab) startAgents(ctx context.Context, o Options, progress func(string)) error {
-	for _, s := range l.Sites() {
+	sites := slices.Clone(l.Sites())
+	if !l.isServer(0) && len(sites) > startAtOnce {
+		slices.Reverse(sites)
+	}
+	for i, s := range sites {
+		if i >= startAtOnce {
+			joined := func(ctx context.Context, l *Lab, site string) error { return l.agentSees(ctx, site, i) }
+			if err := l.awaitAgent(ctx, joined, sites[i-1].Name); err != nil {
+				return err
+			}
+			progress(fmt.Sprintf("%d of %d agents have joined", i, len(sites)))
+		}
 		if err := l.KeepAgent(ctx, s.Name, true); err != nil {
 			return err
 		}
 	}
 	for _, s := range l.Sites() {
-		if err := l.awaitAgent(ctx, o, s.Name); err != nil {
-			return fmt.Errorf("the agent of site %s: %w; the end of its log:\n%s", s.Name, err, tail(l.AgentLog(s.Name)))
+		if err := l.awaitAgent(ctx, o.Ready, s.Name); err != nil {
+			return err
 		}
 		progress(fmt.Sprintf("agent %s is ready", s.Name))
 	}
 	return nil
 }
 
-func (l *Lab) awaitAgent(ctx context.Context, o Options, site string) error {
+func (l *Lab) awaitAgent(ctx context.Context, ready func(context.Context, *Lab, string) error, site string) (err error) {
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("the agent of site %s: %w; the end of its log:\n%s", site, err, tail(l.AgentLog(site)))
+		}
+	}()
+	pause := time.Duration(max(5, len(l.Sites()))) * 10 * time.Millisecond // each attempt reads all of /proc
 	for {
 		attempt, cancel := context.WithTimeout(ctx, 5*time.Second)
-		err := o.Ready(attempt, l, site)
+		err := ready(attempt, l, site)
 		cancel()
 		if err == nil {
 			return nil
@@ -164,14 +185,18 @@ func (l *Lab) awaitAgent(ctx context.Context, o Options, site string) error {
 		case status.Restarts >= maxRestarts:
 			return fmt.Errorf("crashed %d times (%s)", status.Restarts, status.LastExit)
 		}
-		if late := task.Pause(ctx, 50*time.Millisecond); late != nil {
-			return fmt.Errorf("isn't ready: %w: %w", late, err)
+		if late := task.Pause(ctx, pause); late != nil {
+			return fmt.Errorf("isn't ready: %w: %s", late, err.Error()) // an API error's advice is for real hosts
 		}
 	}
 }
 
 // agentReady asks the agent whether it is part of a whole mesh.
 func agentReady(ctx context.Context, l *Lab, site string) error {
+	return l.agentSees(ctx, site, len(l.Sites()))
+}
+
+func (l *Lab) agentSees(ctx context.Context, site string, nodes int) error {
 	socket, err := l.Socket(site)
 	if err != nil {
 		return err
@@ -185,8 +210,8 @@ func agentReady(ctx context.Context, l *Lab, site string) error {
 	if status.Leader == "" {
 		return errors.New("the mesh has no leader yet")
 	}
-	if status.NodesKnown < len(l.Sites()) {
-		return fmt.Errorf("it sees %d of %d nodes", status.NodesKnown, len(l.Sites()))
+	if status.NodesKnown < nodes {
+		return fmt.Errorf("it sees %d of %d nodes", status.NodesKnown, nodes)
 	}
 	if l.plan.Strict && status.Trust != api.TrustStrict {
 		return errors.New("the mesh is not strict yet")

@@ -99,6 +99,15 @@ func (h hierarchies) delegate(path string) {
 	}
 }
 
+// favour gives the cgroup at path so many times the usual share of busy cores, at most 100, if a hierarchy controls that.
+func (h hierarchies) favour(path string, times int) {
+	for _, point := range h {
+		for file, usual := range map[string]int{"cpu.shares": 1024, "cpu.weight": 100} {
+			_ = os.WriteFile(filepath.Join(point, path, file), []byte(strconv.Itoa(usual*min(times, 100))), 0)
+		}
+	}
+}
+
 // join moves this process into the cgroup at path in every hierarchy.
 func (h hierarchies) join(path string) error {
 	for _, point := range h {

@@ -35,10 +35,10 @@ func TestAgentsConfigurationsAreValid(t *testing.T) {
 
 func TestNames(t *testing.T) {
 	for _, bad := range []string{"", "A", "a/b", "..", "-a", "a-", "a b", "abcdefghijklmnopqrstuvwxy"} {
-		require.ErrorContains(t, checkName(bad), "want 1 to 24", bad)
+		require.ErrorContains(t, CheckName(bad), "want 1 to 24", bad)
 	}
 	for _, good := range []string{"a", "lab", "lab-2", "abcdefghijklmnopqrstuvwx"} {
-		require.NoError(t, checkName(good))
+		require.NoError(t, CheckName(good))
 	}
 	// The longest name's sockets must fit sockaddr_un (unix(7): 108 bytes with the final zero).
 	require.Less(t, len((&Lab{dir: stateRoot + "/abcdefghijklmnopqrstuvwx"}).sitePath(ClientSite, "init.sock")), 108)

@@ -30,7 +30,7 @@ func (l *Lab) Down(ctx context.Context) error {
 // Down takes the lab of that name down, also one that never came up whole. That there is none is
 // no error.
 func Down(ctx context.Context, name string) error {
-	if err := checkName(name); err != nil {
+	if err := CheckName(name); err != nil {
 		return err
 	}
 	return down(ctx, name, nil)

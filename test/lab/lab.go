@@ -90,7 +90,7 @@ type Lab struct {
 
 // Open returns the lab of that name, or an error that wraps ErrNotUp.
 func Open(name string) (*Lab, error) {
-	if err := checkName(name); err != nil {
+	if err := CheckName(name); err != nil {
 		return nil, err
 	}
 	return openDir(filepath.Join(stateRoot, name))
@@ -111,7 +111,8 @@ func openDir(dir string) (*Lab, error) {
 	return l, nil
 }
 
-func checkName(name string) error {
+// CheckName returns an error unless a lab can have that name.
+func CheckName(name string) error {
 	if !validName.MatchString(name) {
 		return fmt.Errorf("lab name %q: want 1 to 24 of a-z, 0-9 and '-', not beginning or ending with '-'", name)
 	}

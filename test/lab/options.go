@@ -46,7 +46,7 @@ func (o *Options) complete() error {
 	if o.Name == "" {
 		o.Name = "lab"
 	}
-	if err := checkName(o.Name); err != nil {
+	if err := CheckName(o.Name); err != nil {
 		return err
 	}
 	if o.Sites == 0 {

@@ -83,9 +83,12 @@ func (l *Lab) build(ctx context.Context, o Options, progress func(string)) error
 	}
 	groups.delegate(cgroupOf(l.plan.Name))
 	var inits []*exec.Cmd
-	for _, s := range l.plan.Sites {
+	for i, s := range l.plan.Sites {
 		if err := groups.make(l.cgroup(s.Name)); err != nil {
 			return err
+		}
+		if n := len(l.Sites()); n > startAtOnce && l.isServer(i) { // an equal share is too small to answer all others in time
+			groups.favour(l.cgroup(s.Name), n)
 		}
 		init, err := l.startSite(s.Name)
 		if err != nil {

@@ -26,6 +26,13 @@ type lane struct {
 	flight   []*packet
 	head     int
 	latest   uint64 // highest number that was delivered
+	busy     bool   // it is in Router.busy
+}
+
+// A busyLane may have packets on their way to the site with the index to.
+type busyLane struct {
+	*lane
+	to int
 }
 
 // read takes a burst of packets from the site with that index. The router is locked.
@@ -69,6 +76,9 @@ func (r *Router) send(frame []byte, from, to int) {
 	}
 	pkt := r.take(frame)
 	lane := r.lanes[to][from]
+	if !lane.busy {
+		lane.busy, r.busy = true, append(r.busy, busyLane{lane, to})
+	}
 	p := lane.enqueue(r.now(), pkt) // not before it was sent, or it could arrive too early
 	if p.Fate != Carried {
 		r.free = append(r.free, pkt)

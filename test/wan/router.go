@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net/netip"
 	"runtime"
+	"slices"
 	"sort"
 	"sync"
 	"time"
@@ -48,6 +49,7 @@ type Router struct {
 
 	mu       sync.Mutex // of all below, and of the sites' devices
 	lanes    [][]*lane  // by receiver, then sender
+	busy     []busyLane // few of them, in a large lab
 	stations stations   // nil unless it is an Ethernet
 	free     []*packet
 	frame    [headerSize + 64<<10]byte // what was read last
@@ -254,6 +256,8 @@ const (
 	// round is the least time between two rounds in which there was something to do: packets share
 	// a round instead of costing a wake-up each, and are late by no more than this.
 	round = 100 * time.Microsecond
+	// sitesPerRound lengthens that time in a large lab, because each round polls all devices.
+	sitesPerRound = 16
 	// slack is how late the kernel may wake the thread (prctl(2), PR_SET_TIMERSLACK).
 	slack = 10 * time.Microsecond
 	// priority is the thread's nice value.
@@ -280,7 +284,7 @@ func (r *Router) run() {
 			return
 		}
 		if worked {
-			sleep(nil, round)
+			sleep(nil, round*time.Duration(1+len(r.sites)/sitesPerRound))
 			next = 0 // look at once
 		}
 		sleep(ready, next)
@@ -314,15 +318,14 @@ func (r *Router) round(ready []unix.PollFd) (worked bool, next time.Duration, cl
 	}
 	now := r.now()
 	next = -1
-	for to, inbound := range r.lanes {
-		for _, lane := range inbound {
-			n, wait := r.deliver(lane, r.sites[to].Device, now)
-			worked = worked || n > 0
-			if wait >= 0 && (next < 0 || wait < next) {
-				next = wait
-			}
+	for _, b := range r.busy {
+		n, wait := r.deliver(b.lane, r.sites[b.to].Device, now)
+		worked, b.busy = worked || n > 0, wait >= 0
+		if b.busy && (next < 0 || wait < next) {
+			next = wait
 		}
 	}
+	r.busy = slices.DeleteFunc(r.busy, func(b busyLane) bool { return !b.busy })
 	return worked, next, r.closing
 }
 
