@@ -156,7 +156,11 @@ func benchInLab[O, R any](cmd *cobra.Command, o O, run func(context.Context, O, 
 	ctx, stop := signal.NotifyContext(cmd.Context(), interrupts()...)
 	defer stop()
 	screen := ui.Screen{Out: cmd.ErrOrStderr(), Width: ui.TerminalWidth(os.Stderr)}
-	r, err := run(ctx, o, screen.Overwrite)
+	status := screen.Overwrite
+	if screen.Width == nil {
+		status = func(line string) { fmt.Fprintln(screen.Out, line) }
+	}
+	r, err := run(ctx, o, status)
 	screen.Clear()
 	if err != nil && ctx.Err() != nil {
 		fmt.Fprintln(cmd.ErrOrStderr(), "drover: interrupted; the lab was removed")

@@ -36,6 +36,9 @@ That takes about six minutes. The lab is always removed at the end. Needs root.`
 			if o.Executable, err = os.Executable(); err != nil {
 				return fmt.Errorf("finding this program: %w", err)
 			}
+			if o.Settle < idle.Settle {
+				fmt.Fprintf(cmd.ErrOrStderr(), "Warning: the figures will be too high, because the mesh takes %s to settle\n", idle.Settle)
+			}
 			o.Name = cmp.Or(o.Name, fmt.Sprint("bench-", os.Getpid()))
 			r, err := benchInLab(cmd, o, idle.Run)
 			if err != nil {

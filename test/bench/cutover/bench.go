@@ -14,6 +14,7 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
+	"github.com/drover-mesh/drover/test/bench/internal/benchlab"
 	"github.com/drover-mesh/drover/test/bench/migration"
 	"github.com/drover-mesh/drover/test/bird"
 	"github.com/drover-mesh/drover/test/demo"
@@ -64,9 +65,8 @@ type bench struct {
 // was found up to then.
 func Run(ctx context.Context, o Options, s Screen) (r Result, err error) {
 	r = Result{Via: o.Via, Backend: o.Backend, TCP: o.TCP, UDP: o.UDP, RateBit: int64(o.Conditions.Rate), RTTms: api.Milliseconds(2 * o.Conditions.Delay), Machine: migration.ThisMachine()}
-	if _, err := lab.Open(o.Name); !errors.Is(err, lab.ErrNotUp) { // it would be taken down at the end
-		return r, errors.Join(api.Errorf(api.AlreadyExists, "benchmarking", "there is a lab %s already", o.Name).
-			WithCure("choose another --name, or remove it by drover lab down --name "+o.Name), err)
+	if err := benchlab.CheckName(o.Name); err != nil {
+		return r, err
 	}
 	b := &bench{Options: o, Screen: s}
 	if b.lab, err = lab.Up(ctx, lab.Options{Name: o.Name, Sites: 3, Conditions: o.Conditions, Overlay: o.Backend, BGP: o.Via == ViaBGP}, s.Status); err != nil {

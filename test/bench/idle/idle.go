@@ -12,6 +12,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/internal/task"
+	"github.com/drover-mesh/drover/test/bench/internal/benchlab"
 	"github.com/drover-mesh/drover/test/bench/migration"
 	"github.com/drover-mesh/drover/test/lab"
 	"github.com/drover-mesh/drover/test/wan"
@@ -64,9 +65,8 @@ type Result struct {
 
 // Run makes a lab, measures, and always takes the lab down.
 func Run(ctx context.Context, o Options, status func(line string)) (r Result, err error) {
-	if _, err := lab.Open(o.Name); !errors.Is(err, lab.ErrNotUp) { // it would be taken down at the end
-		return r, errors.Join(api.Errorf(api.AlreadyExists, "benchmarking", "there is a lab %s already", o.Name).
-			WithCure("choose another --name, or remove it by drover lab down --name "+o.Name), err)
+	if err := benchlab.CheckName(o.Name); err != nil {
+		return r, err
 	}
 	l, err := lab.Up(ctx, lab.Options{Name: o.Name, Executable: o.Executable, Sites: o.Sites, Conditions: wan.Conditions{Delay: 10 * time.Millisecond}}, status)
 	if err != nil {

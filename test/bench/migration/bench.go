@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/test/bench/internal/benchlab"
 	"github.com/drover-mesh/drover/test/lab"
 	"github.com/drover-mesh/drover/test/wan"
 )
@@ -92,9 +93,8 @@ func Run(ctx context.Context, o Options, s Screen) (r Result, err error) {
 
 // inLab makes the lab for as long as measure takes.
 func (b *bench) inLab(ctx context.Context, measure func() error) (err error) {
-	if _, err := lab.Open(b.Name); !errors.Is(err, lab.ErrNotUp) { // it would be taken down at the end
-		return errors.Join(api.Errorf(api.AlreadyExists, "benchmarking", "there is a lab %s already", b.Name).
-			WithCure("choose another --name, or remove it by drover lab down --name "+b.Name), err)
+	if err := benchlab.CheckName(b.Name); err != nil {
+		return err
 	}
 	if b.Seed == 0 {
 		b.Seed = rand.Uint64()
