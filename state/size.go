@@ -51,7 +51,7 @@ func (v View) checkSize(c Command) Result {
 	m := v.draft()
 	c.apply(m)
 	if size := m.View().Size(); size > max(limit, v.Size()) {
-		return refused("the mesh's state is full: it would take %.1f MiB, and the limit is %d MiB", float64(size)/(1<<20), limit>>20).
+		return refused("the mesh's state is full: this would exceed its limit of %d MiB by %d KiB", limit>>20, (size-limit+1023)>>10).
 			withHint("delete ConfigMaps, Secrets or workloads that you don't need, and keep large files in images or volumes")
 	}
 	return Result{OK: true}

@@ -28,7 +28,7 @@ func TestAFullStateRefusesOnlyGrowth(t *testing.T) {
 	one := putObjects(newObject(ObjectConfigMap, "shop", "one-more"))
 	for _, c := range []Command{one, creation("bare", "ams")} {
 		r := m.View().Gate(c)
-		require.Equal(t, "the mesh's state is full: it would take 64.6 MiB, and the limit is 64 MiB", r.Reason)
+		require.Regexp(t, `^the mesh's state is full: this would exceed its limit of 64 MiB by [56]\d\d KiB$`, r.Reason)
 		require.Contains(t, r.Cure, "delete ConfigMaps")
 		require.Equal(t, r, m.Apply(c))
 	}

@@ -6,6 +6,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -58,8 +59,16 @@ func (c *cli) client() *api.Client {
 		return api.NewRemoteClient(c.credential.Dial)
 	}
 	client := api.NewClient(c.socket)
+	var warn sync.Once
+	client.OnLag(func(lag string) {
+		warn.Do(func() {
+			c.warnf("this node is %s: it may show an old state, and changes wait until that ends; see drover status", lag)
+		})
+	})
 	client.OnSavedState(func(saved time.Time) {
-		c.warnf("this node can't reach the mesh, and works from the state that it saved %s ago", ui.Age(c.now(), saved))
+		warn.Do(func() {
+			c.warnf("this node can't reach the mesh, and works from the state that it saved %s ago", ui.Age(c.now(), saved))
+		})
 	})
 	return client
 }

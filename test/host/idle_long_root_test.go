@@ -40,6 +40,7 @@ func TestIdleTrafficDoesNotGrowWithTheMesh(t *testing.T) {
 	}
 	assert.Less(t, large.Plain[bytes], 1.3*small.Plain[bytes])
 	assert.Less(t, large.Plain[bytes], 1000.0)
+	assert.Less(t, large.Plain["cpu_pct"], 1.5*small.Plain["cpu_pct"], "CPU time, in the same minutes")
 	assert.Less(t, large.Follower[bytes], 1.3*small.Follower[bytes])
 	assert.Less(t, large.Leader[bytes], 3*small.Leader[bytes])
 }

@@ -34,7 +34,12 @@ func TestNodesCatchUpOnFiftyLargestObjects(t *testing.T) {
 		if strings.HasSuffix(t.Name(), "1mbit") { // the others may be done before it shows
 			m.awaitOutput(t, "ams", `nyc +NotReady,Behind.*\nsin +NotReady,Behind`, "node", "ls")
 			out, _, _ := m.drover(t, "fra", "status")
-			assert.Contains(t, out, "node sin is over 10 s behind the log")
+			assert.Contains(t, out, "node sin is over 10 s behind the Raft log")
+			out, warning, _ := m.drover(t, "sin", "status")
+			assert.Contains(t, warning, "this node is behind")
+			assert.Contains(t, out, "this node has not caught up with the mesh since it started")
+			assert.Contains(t, m.metrics(t, "sin"), "\ndrover_raft_behind 1\n")
+			assert.Regexp(t, `(?s)\ndrover_raft_behind 0\n.*\ndrover_state_bytes 5\.\d+e\+07\n`, m.metrics(t, "ams"))
 			_, refusal, _ := m.drover(t, "ams", "pod", "run", "--node", "sin", "-f", m.file(t, "ams", "redis.yaml", workload.Redis))
 			assert.Contains(t, refusal, "it is catching up with the mesh")
 			m.refused(t, "its agent is alive", "ams", "node", "rm", "sin")

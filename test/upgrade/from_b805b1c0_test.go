@@ -3,6 +3,7 @@
 package upgrade
 
 import (
+	"fmt"
 	"net"
 	"path/filepath"
 	"strings"
@@ -53,6 +54,15 @@ func TestUpgradeFromB805b1c0(t *testing.T) {
 		c.move(newNode, oldNode, mode, asUser)
 	}
 	c.move(oldNode, "nyc", "pre-copy", asUser)
+
+	m.step("large objects reach both versions, from both")
+	for _, site := range []string{"ams", "fra"} {
+		m.feed(site, fmt.Appendf(nil, "{apiVersion: v1, kind: ConfigMap, metadata: {name: %s}, data: {k: %s}}", site, strings.Repeat("x", 500<<10)), "apply", "-f", "-")
+		applied := decode[api.Status](t, m.run(site, "status", "-o", "json")).AppliedIndex
+		m.await(func(t *assert.CollectT, _ *api.Client, status api.Status) {
+			require.GreaterOrEqual(t, status.AppliedIndex, applied)
+		})
+	}
 
 	m.step("a pod fails over from old to new, and from new to old")
 	m.failOver(oldNode, newNode)

@@ -56,7 +56,7 @@ func (r *reporter) note(v state.View, pods []api.Pod) {
 	}
 	var encoded []byte
 	if len(report.Pods) > 0 && v.FeatureLevel() >= state.LevelWorkloads {
-		if encoded, _ = json.Marshal(report); len(encoded) > maxReport {
+		if encoded, _ = json.Marshal(report); len(encoded) > maxReport { // these types always encode
 			encoded = []byte("{}") // it has no basis, so the leader asks
 		}
 	}

@@ -86,3 +86,16 @@ func TestNodesThatReportAreAskedOnlyBeforeAChange(t *testing.T) {
 		require.Len(t, seen.pods, 2, "the report of a silent node does not count")
 	})
 }
+
+func FuzzPodReport(f *testing.F) {
+	f.Add([]byte(`{"basis":1,"pods":[{"uid":"u","epoch":1,"phase":"Running","containers":[{"name":"a"}]}]}`))
+	v, _ := state.View{}.Try(state.RegisterNode{Node: state.Node{Name: "ams", Site: "ams"}})
+	f.Fuzz(func(t *testing.T, encoded []byte) {
+		var all reports
+		err := all.put(t.Context(), v, "ams", encoded)
+		_, stored := all.byNode["ams"]
+		require.Equal(t, err == nil, stored)
+		_ = all.put(t.Context(), v, "stranger", encoded)
+		require.NotContains(t, all.byNode, "stranger")
+	})
+}

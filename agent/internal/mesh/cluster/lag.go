@@ -27,10 +27,10 @@ func LagOf(m gossip.Member, leader string) quorum.Lag {
 func DescribeLag(node string, lag quorum.Lag) string {
 	switch lag {
 	case quorum.Stalled:
-		return "the log does not advance: the leader " + node + " has committed nothing for over 10 s. " +
+		return "the Raft log does not advance: the leader " + node + " has committed nothing for over 10 s. " +
 			"A large object may be crossing a slow link; otherwise check the servers' disks and links"
 	case quorum.Behind:
-		return "node " + node + " is over 10 s behind the log, and gets no new pods. It may be catching up over a slow link; otherwise see its agent's log"
+		return "node " + node + " is over 10 s behind the Raft log, and gets no new pods. It may be catching up over a slow link; otherwise see its agent's log"
 	case quorum.Detached:
 		return "node " + node + " has heard from no leader for over 10 s: check its links to the servers"
 	}

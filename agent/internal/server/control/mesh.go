@@ -96,9 +96,7 @@ func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 	if s.StateSaved = h.State.Saved(); !s.StateSaved.IsZero() {
 		// The quorum's state is not loaded yet, so it can't tell which nodes are behind.
 		s.FeatureLevel, s.UpgradeAvailable, s.NodesToUpgrade = uint32(v.FeatureLevel()), false, nil
-		s.Problems = append(s.Problems, "this node has not reached a majority of the servers since it started: it runs the pods that no other node can have, "+
-			"from the state that it saved at "+s.StateSaved.UTC().Format(time.DateTime+" MST")+
-			". If the node was removed from the mesh, switch it off: those pods may run twice")
+		s.Problems = append(s.Problems, describeOffline(s))
 	} else if s.Leader == "" {
 		s.Problems = append(s.Problems, "the mesh has no leader: pods keep running, but none can be started, moved or removed "+
 			"until a majority of the servers is reachable")
@@ -106,8 +104,8 @@ func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 	checkLease(&s, time.Duration(h.Config.Lease), h.Transport.RTT)
 	s.Problems = slices.Concat(s.Problems, h.NetworkProblems(), cluster.Alarms(v.Nodes()...))
 	if v.Size() > state.MaxSize*9/10 {
-		s.Problems = append(s.Problems, fmt.Sprintf("the mesh's state takes %d of its %d MiB: delete ConfigMaps, Secrets or workloads that you don't need",
-			v.Size()>>20, state.MaxSize>>20))
+		s.Problems = append(s.Problems, fmt.Sprintf("the mesh's state is nearly full, at %.1f of %d MiB: delete ConfigMaps, Secrets or workloads that you don't need",
+			float64(v.Size())/(1<<20), state.MaxSize>>20))
 	}
 	if v.Rotation(state.KeyCA).Busy() {
 		s.Problems = append(s.Problems, "no host can join until the CA is rotated: drover mesh rotate-ca --watch shows what that waits for")
@@ -205,4 +203,14 @@ func (h *Mesh) RotateKeys(ctx context.Context) error {
 				WithCure("no action is needed: the rotation continues when all nodes are alive. Until then, both old and new keys are valid")
 		}
 	}
+}
+
+// describeOffline explains why a node works from its saved state.
+func describeOffline(s api.Status) string {
+	meanwhile := "it runs the pods that no other node can have, from the state that it saved at " + s.StateSaved.UTC().Format(time.DateTime+" MST")
+	if s.Leader != "" {
+		return "this node has not caught up with the mesh since it started: " + meanwhile
+	}
+	return "this node has not reached a majority of the servers since it started: " + meanwhile +
+		". If the node was removed from the mesh, switch it off: those pods may run twice"
 }

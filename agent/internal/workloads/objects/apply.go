@@ -141,6 +141,9 @@ func (p *plan) add(in manifest.Object) error {
 	if !result.OK && after.at("spec.loadBalancerIP") != nil { // in one command, it wins over Services that accept any address
 		next, result = p.start.Try(state.ChangeObjects{Delete: p.revived, Put: append(slices.Clip(p.put), o)})
 	}
+	if !result.OK && result.Cure != "" {
+		result.Reason += "; " + result.Cure
+	}
 	if why := cmp.Or(result.Reason, conflict(p.view, o, before, after)); why != "" {
 		p.refuse(in, why)
 		return nil
