@@ -10,8 +10,8 @@ import (
 	"net/http"
 )
 
-// maxControl bounds a request and an answer of the control protocol, in bytes.
-const maxControl = 1 << 20
+// maxControl bounds a request and an answer of the control protocol, in bytes. The largest lab has 17,000 links.
+const maxControl = 32 << 20
 
 // ChangeRequest asks to change the direction from one site to another.
 type ChangeRequest struct {

@@ -3,6 +3,7 @@ package wan
 import (
 	"context"
 	"encoding/binary"
+	"fmt"
 	"io"
 	"log/slog"
 	"math/bits"
@@ -182,16 +183,32 @@ func TestRouterRefusesWhatItCannotDo(t *testing.T) {
 	require.ErrorContains(t, err, "given twice")
 }
 
-func TestControl(t *testing.T) {
-	r, _ := newTestRouter(t, Conditions{Rate: 1e6})
+func clientOf(t *testing.T, r *Router) *Client {
 	socket := filepath.Join(t.TempDir(), "wan.sock")
 	listener, err := net.Listen("unix", socket)
 	require.NoError(t, err)
 	server := &http.Server{Handler: r.Handler()}
 	go server.Serve(listener) //nolint:errcheck // ends by Close
 	t.Cleanup(func() { server.Close() })
+	return NewClient(socket)
+}
 
-	client := NewClient(socket)
+func TestControlListsTheLinksOfTheLargestLab(t *testing.T) {
+	sites := make([]Site, 130)
+	for i := range sites {
+		sites[i] = Site{Name: fmt.Sprint("site-", i), Device: -1}
+	}
+	r, err := NewRouter(Config{}, sites)
+	require.NoError(t, err)
+	defer r.Close()
+	links, err := clientOf(t, r).Links(t.Context())
+	require.NoError(t, err)
+	require.Len(t, links, 130*129)
+}
+
+func TestControl(t *testing.T) {
+	r, _ := newTestRouter(t, Conditions{Rate: 1e6})
+	client := clientOf(t, r)
 	delay, cut := 80*ms, true
 	require.NoError(t, client.Change(t.Context(),
 		ChangeRequest{From: "a", To: "b", Change: Change{Delay: &delay}},
