@@ -116,3 +116,19 @@ func TestAcksLeaveOutRoundTripsThatAreKnown(t *testing.T) {
 	require.Zero(t, carried(52*time.Millisecond))
 	require.Equal(t, announceRounds, carried(70*time.Millisecond))
 }
+
+func TestAcksOfAJitteryMeshDoNotGrowWithIt(t *testing.T) {
+	vivaldi, err := coordinate.NewClient(coordinateConfig())
+	require.NoError(t, err)
+	for _, nodes := range []int{6, 12, 100} {
+		p, carried := &pings{members: map[string]Member{}, rtts: map[string][]time.Duration{}, vivaldi: vivaldi}, 0
+		for ack := range 3100 {
+			for i := range nodes {
+				p.members[fmt.Sprint(i)], p.rtts[fmt.Sprint(i)] = Member{State: Alive}, []time.Duration{time.Second << (ack % 3)}
+			}
+			a, _ := decodeAck(p.AckPayload())
+			carried += len(a.rtts)
+		}
+		require.InDelta(t, rttsPerAck, carried/3100, 1, nodes)
+	}
+}

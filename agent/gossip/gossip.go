@@ -84,6 +84,7 @@ type Mesh struct {
 	acks      map[string]ack
 	announced map[uint32]time.Duration // the round trips as of their last change
 	repeats   int                      // acks since then, or since a member has changed
+	overdrawn int                      // round trips sent beyond rttsPerAck
 	vivaldi   *coordinate.Client       // this node's network coordinate
 }
 

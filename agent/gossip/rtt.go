@@ -13,6 +13,9 @@ const (
 	rttSamples = 3
 	// announceRounds is how often each member should hear of a change in this node's round trips.
 	announceRounds = 3
+	// rttsPerAck is how many round trips an ack may carry on average. In a large mesh some are always changing, so a node waits between
+	// two announcements.
+	rttsPerAck = 6
 	// maxCoordinateError is the relative error above which a coordinate gives no estimate. A new one starts at 1.5.
 	maxCoordinateError = 0.5
 )
@@ -73,12 +76,18 @@ func (p *pings) AckPayload() []byte {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	a := (*Mesh)(p).ownAck(maxAckRTTs)
-	if !maps.EqualFunc(a.rtts, p.announced, similar) {
-		p.announced, p.repeats = a.rtts, 0
+	if p.overdrawn == 0 && !maps.EqualFunc(a.rtts, p.announced, similar) {
+		p.repeats = 0
 	}
-	if p.repeats++; p.repeats > announceRounds*len(p.members) && p.oneVersion() { // an idle node's acks must not grow with the mesh
+	if p.repeats <= len(p.members) { // enough rounds are left for every member to hear of these
+		p.announced = a.rtts
+	}
+	if p.repeats++; p.repeats <= announceRounds*len(p.members) {
+		p.overdrawn += len(a.rtts)
+	} else if p.oneVersion() { // an idle node's acks must not grow with the mesh
 		a.rtts = nil
 	}
+	p.overdrawn = min(max(0, p.overdrawn-rttsPerAck), announceRounds*len(p.members)*maxAckRTTs)
 	return a.encode()
 }
 
