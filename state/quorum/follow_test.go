@@ -156,6 +156,9 @@ func TestOneThatWasAwayForLongGetsASnapshot(t *testing.T) {
 		leader := m.leader(servers...)
 		m.bootstrap(leader)
 		require.NoError(t, m.nodes[plain].Sync(m.ctx()))
+		for _, s := range servers { // a new server follows the leader at first, and would pin its tail
+			require.Eventually(t, func() bool { return m.nodes[s].follower.Load() == nil }, time.Minute, 10*time.Millisecond)
+		}
 		before := m.nodes[plain].View().Index()
 		m.net.isolate(plain, servers, true)
 		m.fill(leader, 6, 900_000)
