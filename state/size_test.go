@@ -28,7 +28,7 @@ func TestAFullStateRefusesOnlyGrowth(t *testing.T) {
 	one := putObjects(newObject(ObjectConfigMap, "shop", "one-more"))
 	for _, c := range []Command{one, creation("bare", "ams")} {
 		r := m.View().Gate(c)
-		require.Regexp(t, `^the mesh's state is full: this would exceed its limit of 64 MiB by [56]\d\d KiB$`, r.Reason)
+		require.Equal(t, "the mesh's state is full: this would exceed its limit of 64 MiB by 609 KiB", r.Reason)
 		require.Contains(t, r.Cure, "delete ConfigMaps")
 		require.Equal(t, r, m.Apply(c))
 	}
