@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"time"
 
@@ -54,6 +55,13 @@ func (m *machine) leaseIndex(node string, at position) uint64 {
 		return index
 	}
 	return m.state.View().Index()
+}
+
+// passed reports whether the machine remembers having been at that position.
+func (m *machine) passed(at position) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return slices.ContainsFunc(m.takeovers.milestones, func(s milestone) bool { return s.at == at })
 }
 
 // resultOf returns the result of an encoded proposal that was applied recently.

@@ -18,17 +18,15 @@ func (f *follower) loadSaved() {
 	}
 }
 
-// acceptSaved has a follower without a state continue from its saved one, if the tail has all that followed it.
+// acceptSaved has a follower without a state continue from its saved one, if that is part of this history. It may still need a
+// snapshot, but can hold a lease while that arrives.
 func (t *feedSession) acceptSaved() error {
 	saved := t.hello.Saved
-	if t.at.Index > 0 || saved.Index == 0 || saved.Index > t.machine.view().Index() {
+	if t.at.Index > 0 || saved.Index == 0 || !t.machine.passed(saved) {
 		return nil
 	}
-	if _, gone := t.machine.after(saved); gone == nil {
-		t.at = saved
-		return writeFrame(t.w, frameResume)
-	}
-	return nil
+	t.at = saved
+	return writeFrame(t.w, frameResume)
 }
 
 // resumeSaved installs the saved state.

@@ -9,7 +9,7 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// writeSnapshot sends a view to a follower. Compression matters, because a restarted node gets no lease until it has the whole
+// writeSnapshot sends a view to a follower. Compression matters, because a node without a state gets no lease until it has the whole
 // snapshot.
 func writeSnapshot(w *bufio.Writer, v state.View, replaced, deflate bool) error {
 	head := writeMessage(w, frameSnapshot, snapshotHead{positionOf(v), replaced, deflate})

@@ -61,30 +61,34 @@ func (l thinListener) Accept() (net.Conn, error) {
 func newThinMesh(t *testing.T) *thinMesh {
 	m := &thinMesh{mesh: emptyMesh(t, 20*time.Millisecond, wan(), servers...)}
 	for _, node := range append([]string{plain}, servers...) {
-		cfg := m.config(node)
-		dial, listen, forward := cfg.Dial, cfg.Listen, cfg.Forward
-		cfg.Listen = func(k Kind) net.Listener { return thinListener{listen(k), m} }
-		cfg.Dial = func(ctx context.Context, to string, k Kind) (net.Conn, error) {
-			c, err := dial(ctx, to, k)
-			return thinConn{c, m}, err
-		}
-		cfg.Forward = func(ctx context.Context, to string, data []byte) ([]byte, error) {
-			if len(data) < largeCommand {
-				return forward(ctx, to, data)
-			}
-			m.uploads.Add(1)
-			reply, err := forward(ctx, to, data)
-			if m.loseAnswer.Swap(false) {
-				err = errors.New("connection lost")
-			}
-			return reply, err
-		}
-		m.openAs(node, cfg)
+		m.openAs(node, m.thinConfig(node))
 	}
 	m.leader = m.mesh.leader(servers...)
 	m.bootstrap(m.leader)
 	m.propose(m.leader, register(plain, false))
 	return m
+}
+
+func (m *thinMesh) thinConfig(node string) Config {
+	cfg := m.config(node)
+	dial, listen, forward := cfg.Dial, cfg.Listen, cfg.Forward
+	cfg.Listen = func(k Kind) net.Listener { return thinListener{listen(k), m} }
+	cfg.Dial = func(ctx context.Context, to string, k Kind) (net.Conn, error) {
+		c, err := dial(ctx, to, k)
+		return thinConn{c, m}, err
+	}
+	cfg.Forward = func(ctx context.Context, to string, data []byte) ([]byte, error) {
+		if len(data) < largeCommand {
+			return forward(ctx, to, data)
+		}
+		m.uploads.Add(1)
+		reply, err := forward(ctx, to, data)
+		if m.loseAnswer.Swap(false) {
+			err = errors.New("connection lost")
+		}
+		return reply, err
+	}
+	return cfg
 }
 
 // largest is refused, but fills the log all the same.
