@@ -1,6 +1,7 @@
 package quorum
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/drover-mesh/drover/internal/progress"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -51,7 +53,7 @@ func (q *Quorum) RaiseLevel(ctx context.Context) (before Levels, r state.Result,
 	return before, r, err
 }
 
-// newMeshTimeout is how long the first members of a new mesh have to register. After that, only an operator raises the level.
+// newMeshTimeout is how long a new mesh waits for the next of its members to register. After that, only an operator raises the level.
 const newMeshTimeout = time.Minute
 
 // RaiseNewMesh raises a mesh that this node has just created to the latest feature level. It first waits until the servers and all
@@ -63,10 +65,15 @@ func (q *Quorum) RaiseNewMesh(ctx context.Context) {
 }
 
 func (q *Quorum) raiseNewMesh(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, newMeshTimeout)
+	ctx, cancel := progress.WithTimeout(ctx, newMeshTimeout)
 	defer cancel()
 	var behind []string
+	nodes := 0
 	_, err := q.Await(ctx, func(v state.View) bool {
+		if n := len(v.Nodes()); n > nodes {
+			nodes = n
+			progress.Report(ctx)
+		}
 		members := q.raftMembers()
 		if q.cfg.Peers != nil {
 			members = append(members, q.cfg.Peers()...)
@@ -76,7 +83,7 @@ func (q *Quorum) raiseNewMesh(ctx context.Context) error {
 	})
 	switch {
 	case err != nil:
-		return fmt.Errorf("waiting for nodes %v to register: %w", behind, err)
+		return fmt.Errorf("waiting for nodes %v to register: %w", behind, cmp.Or(context.Cause(ctx), err))
 	case len(behind) > 0:
 		return fmt.Errorf("nodes %v are not known to support feature level %d", behind, state.MaxFeatureLevel)
 	}

@@ -133,3 +133,18 @@ func TestANewMeshStartsAtTheTopUnlessAMemberIsOld(t *testing.T) {
 		})
 	}
 }
+
+func TestANewMeshWaitsWhileItsMembersKeepRegistering(t *testing.T) {
+	for pause, want := range map[time.Duration]error{newMeshTimeout - time.Second: nil, newMeshTimeout + time.Second: context.DeadlineExceeded} {
+		synctest.Test(t, func(t *testing.T) {
+			m := newMesh(t, time.Millisecond, wan(), servers...)
+			leader, done := m.leader(servers...), make(chan error, 1)
+			go func() { done <- m.nodes[leader].raiseNewMesh(t.Context()) }()
+			for _, node := range servers {
+				sleep(pause)
+				require.True(t, m.propose(leader, registerNew(node)).OK)
+			}
+			require.ErrorIs(t, <-done, want)
+		})
+	}
+}
