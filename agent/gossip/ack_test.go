@@ -132,3 +132,34 @@ func TestAcksOfAJitteryMeshDoNotGrowWithIt(t *testing.T) {
 		require.InDelta(t, rttsPerAck, carried/3100, 1, nodes)
 	}
 }
+
+func TestEveryMemberEndsUpWithTheCurrentRoundTrips(t *testing.T) {
+	const nodes, usual = 20, 100 * time.Millisecond
+	vivaldi, err := coordinate.NewClient(coordinateConfig())
+	require.NoError(t, err)
+	for name, rttInRound := range map[string]func(int) time.Duration{
+		"slow drift": func(round int) time.Duration { return usual + time.Duration(min(round, 100))*time.Millisecond },
+		"a spike at the end of an announcement": func(round int) time.Duration {
+			if round == announceRounds-1 {
+				return 5 * usual
+			}
+			return usual
+		},
+	} {
+		p := &pings{members: map[string]Member{}, rtts: map[string][]time.Duration{}, vivaldi: vivaldi}
+		var heard [nodes]time.Duration
+		for round := range 150 {
+			for i := range nodes {
+				p.members[fmt.Sprint(i)], p.rtts[fmt.Sprint(i)] = Member{State: Alive}, []time.Duration{rttInRound(round)}
+			}
+			for i := range nodes {
+				if a, _ := decodeAck(p.AckPayload()); len(a.rtts) > 0 {
+					heard[i] = a.rtts[nameHash("0")]
+				}
+			}
+		}
+		for _, rtt := range heard {
+			require.InEpsilon(t, rttInRound(150), rtt, 0.1, name)
+		}
+	}
+}

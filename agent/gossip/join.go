@@ -17,7 +17,8 @@ const (
 	// retryLost is how often one missing peer is retried. memberlist forgets dead members after a minute, so a longer partition
 	// would otherwise never heal.
 	retryLost = 20 * time.Second
-	// directJoins is how many peers a node joins although it has heard of them meanwhile. They know of it sooner than by a broadcast.
+	// directJoins is how many peers a lone node joins in any case, since that reaches them sooner than a broadcast. Of the others it
+	// joins only those that it still misses.
 	directJoins = 8
 	// syncPerMember times the number of members is the interval between exchanges of the whole membership. So their cost is the same
 	// in any mesh. memberlist's own interval grows only with the logarithm.

@@ -84,6 +84,9 @@ func (p *pings) AckPayload() []byte {
 	}
 	if p.repeats++; p.repeats <= announceRounds*len(p.members) {
 		p.overdrawn += len(a.rtts)
+		if !maps.EqualFunc(a.rtts, p.announced, similar) {
+			p.announced = nil // members now disagree, so another announcement is due even if the change passes
+		}
 	} else if p.oneVersion() { // an idle node's acks must not grow with the mesh
 		a.rtts = nil
 	}
