@@ -17,8 +17,8 @@ const (
 	// tcpDialRTTs and tcpDialSlack limit how long it waits for TCP before it continues on QUIC.
 	tcpDialRTTs  = 6
 	tcpDialSlack = 200 * time.Millisecond
-	// On a path that holds less than fastFlight bytes, a large stream has in flight what the path delivers in two round trips and
-	// largeQueue, but at least minFlight. BBR alone starts with enough to queue for a second at 256 kbit/s, which deposes a leader.
+	// Raft's heartbeats wait behind a large stream's bytes in flight. So these are limited to what the path delivers in two round
+	// trips plus largeQueue. The limit is at least minFlight, and doesn't apply once it reaches fastFlight.
 	minFlight  = 4 << 10
 	fastFlight = 32 << 10
 	largeQueue = 100 * time.Millisecond

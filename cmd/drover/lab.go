@@ -135,7 +135,7 @@ collector on one of those, such as client.`,
 	hosts.addFlags(cmd)
 	kubernetes.addFlags(cmd)
 	cmd.Flags().BoolVar(&options.Bare, "bare", false, "start only the hosts: no identities, configuration or agents")
-	cmd.Flags().DurationVar(&options.Timeout, "timeout", time.Minute, "give up and clean up after this `duration`; 15s a site if that is longer, and 5m with --kubernetes")
+	cmd.Flags().DurationVar(&options.Timeout, "timeout", time.Minute, "give up and clean up after this `duration`; the default grows to 15s a site, and is 5m with --kubernetes")
 	return cmd
 }
 

@@ -95,7 +95,7 @@ func FuzzPodReport(f *testing.F) {
 		err := all.put(t.Context(), v, "ams", encoded)
 		_, stored := all.byNode["ams"]
 		require.Equal(t, err == nil, stored)
-		_ = all.put(t.Context(), v, "stranger", encoded)
+		_ = all.put(t.Context(), v, "stranger", encoded) // refused or ignored
 		require.NotContains(t, all.byNode, "stranger")
 	})
 }

@@ -48,7 +48,7 @@ func (c *routeChecks) listen() (stop func(), err error) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.news = nil
-		_, _ = unix.Close(routes), unix.Close(filter)
+		_, _ = unix.Close(routes), unix.Close(filter) // they were only read
 	}, nil
 }
 
