@@ -66,9 +66,12 @@ func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 	checkClocks(&s, h.ClockOffsets()) // first, because a wrong clock causes other problems
 	checkCertificate(&s, time.Now(), id.ValidFrom(), id.Expires)
 	for _, n := range nodes {
-		if n.State == api.NodeAlive {
+		switch n.State {
+		case api.NodeAlive:
 			s.NodesAlive++
-		} else {
+		case api.NodeLeft:
+			s.Problems = append(s.Problems, fmt.Sprintf("node %s has left", n.Name))
+		default:
 			s.Problems = append(s.Problems, fmt.Sprintf("node %s is %s", n.Name, n.State))
 		}
 		if n.Unreachable != "" && s.ClockProblem == "" {
