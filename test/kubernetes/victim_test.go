@@ -151,14 +151,14 @@ func (v *victim) requireAlive(node string) {
 	require.Zero(t, p.restarts())
 	require.Equal(t, []string{node}, e.victimNodes())
 	v.requireStarts(0)
-	v.requireOnly(p)
+	e.requireOnly(p)
 }
 
 // requireEnded requires that the pod has ended. If its workload replaces it, the new pod starts only after that, and has the claim.
 func (v *victim) requireEnded(replaced bool) {
 	e := v.e
 	if !replaced {
-		v.requireOnly(nil)
+		e.requireOnly(nil)
 		require.Empty(e.t, e.victimNodes())
 		v.requireStarts(0)
 		return
@@ -174,18 +174,18 @@ func (v *victim) requireEnded(replaced bool) {
 	p := e.pod(east, v.Name)
 	require.Equal(e.t, "data", p.exec("cat /data/file"))
 	v.requireStarts(0, 0)
-	v.requireOnly(p)
+	e.requireOnly(p)
 }
 
 // requireOnly requires that the move leaves no Pod but p, which may be nil, and no Reservation.
-func (v *victim) requireOnly(p *pod) {
-	for _, cluster := range v.e.clusters() {
-		v.e.eventually("no other Pod and no Reservation is left in "+cluster, func() error {
+func (e *env) requireOnly(p *pod) {
+	for _, cluster := range e.clusters() {
+		e.eventually("no other Pod and no Reservation is left in "+cluster, func() error {
 			var pods, reservations corev1.PodList // only their metadata is read
-			if err := v.e.tryGet(cluster, "pods", &pods); err != nil {
+			if err := e.tryGet(cluster, "pods", &pods); err != nil {
 				return err
 			}
-			if err := v.e.tryGet(cluster, v1alpha1.GroupVersion().String()+":reservations", &reservations); err != nil {
+			if err := e.tryGet(cluster, v1alpha1.GroupVersion().String()+":reservations", &reservations); err != nil {
 				return err
 			}
 			var left []string

@@ -1,0 +1,63 @@
+//go:build kubernetes
+
+package kubernetes
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	appsv1 "k8s.io/api/apps/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/drover-mesh/drover/agent/api/kube/v1alpha1"
+	"github.com/drover-mesh/drover/test/kubelab"
+)
+
+// The source stops waiting for a target whose API server is down. The target must then hand the pod to its workload by itself.
+func TestDeploymentGetsItsPodAfterAnOutage(t *testing.T) {
+	e := newExclusiveEnv(t)
+	e.apply(east, workloadManifest("Deployment", 1))
+	e.apply(west, workloadManifest("Deployment", 0))
+	source := e.pod(east, "app=web")
+	// Not from nyc: with its last pod, the ptp plugin takes away the address from which that node connects.
+	boot, client := source.state().Boot, e.connect("ams", source.counter())
+	replicas := func(cluster string) int32 {
+		var deployment appsv1.Deployment
+		e.get(cluster, "apps/v1:deployments/web", &deployment)
+		return *deployment.Spec.Replicas
+	}
+
+	running := e.breakAt("fra", "target.complete")
+	name := source.startMigration("--to-cluster", west)
+	running.await()
+	// A controller manager that outlived the outage would taint the node as unreachable, also for the next test.
+	startControllers, startAPI := e.stop("fra", kubelab.ControllerManager), e.stop("fra", kubelab.APIServer)
+	running.release()
+	m := e.finished(east, name)
+	require.Equal(t, v1alpha1.Succeeded, m.Status.Phase, m.Status.Message)
+	require.Zero(t, replicas(east))
+	e.unbroken(client)
+
+	startAPI()
+	startControllers()
+	e.eventually("the ReplicaSet controls the pod", func() error {
+		var now metav1.PartialObjectMetadata
+		if err := e.tryGet(west, "pods/"+m.Status.TargetPod, &now); err != nil {
+			return err
+		}
+		if owner := metav1.GetControllerOf(&now); owner == nil || owner.Kind != "ReplicaSet" {
+			return fmt.Errorf("its controller is %v", owner)
+		}
+		return nil
+	})
+	p := e.moved(m)
+	require.EqualValues(t, 1, replicas(west))
+	require.Equal(t, boot, p.state().Boot)
+	e.unbroken(client)
+	e.requireOnly(p)
+
+	// Each of the agent's watches reconnects after its own backoff. A new agent spares the next test those that still wait.
+	e.signalAgent("fra", "KILL")
+	e.awaitAgents()
+}
