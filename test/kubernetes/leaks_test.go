@@ -82,6 +82,28 @@ func (e *env) cleanUp() {
 	}
 }
 
+// requireOnly requires that the move leaves no Pod but p, which may be nil, and no Reservation.
+func (e *env) requireOnly(p *pod) {
+	for _, cluster := range e.clusters() {
+		e.eventually("no other Pod and no Reservation is left in "+cluster, func() error {
+			var pods, reservations corev1.PodList // only their metadata is read
+			if err := e.tryGet(cluster, "pods", &pods); err != nil {
+				return err
+			}
+			if err := e.tryGet(cluster, v1alpha1.GroupVersion().String()+":reservations", &reservations); err != nil {
+				return err
+			}
+			var left []string
+			for _, item := range slices.Concat(pods.Items, reservations.Items) {
+				if p == nil || item.UID != p.UID {
+					left = append(left, item.Name)
+				}
+			}
+			return leaked(left)
+		})
+	}
+}
+
 // withTraces returns the lines that mention the test's namespace or one of its traces.
 func (e *env) withTraces(text string) []string {
 	e.mu.Lock()

@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	appsv1 "k8s.io/api/apps/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/drover-mesh/drover/agent/api/kube/v1alpha1"
@@ -22,11 +21,6 @@ func TestDeploymentGetsItsPodAfterAnOutage(t *testing.T) {
 	source := e.pod(east, "app=web")
 	// Not from nyc: with its last pod, the ptp plugin takes away the address from which that node connects.
 	boot, client := source.state().Boot, e.connect("ams", source.counter())
-	replicas := func(cluster string) int32 {
-		var deployment appsv1.Deployment
-		e.get(cluster, "apps/v1:deployments/web", &deployment)
-		return *deployment.Spec.Replicas
-	}
 
 	running := e.breakAt("fra", "target.complete")
 	name := source.startMigration("--to-cluster", west)
@@ -36,7 +30,7 @@ func TestDeploymentGetsItsPodAfterAnOutage(t *testing.T) {
 	running.release()
 	m := e.finished(east, name)
 	require.Equal(t, v1alpha1.Succeeded, m.Status.Phase, m.Status.Message)
-	require.Zero(t, replicas(east))
+	require.Zero(t, e.replicas(east))
 	e.unbroken(client)
 
 	startAPI()
@@ -52,12 +46,12 @@ func TestDeploymentGetsItsPodAfterAnOutage(t *testing.T) {
 		return nil
 	})
 	p := e.moved(m)
-	require.EqualValues(t, 1, replicas(west))
+	require.Equal(t, 1, e.replicas(west))
 	require.Equal(t, boot, p.state().Boot)
 	e.unbroken(client)
 	e.requireOnly(p)
 
-	// Each of the agent's watches reconnects after its own backoff. A new agent spares the next test those that still wait.
+	// The agent's caches are stale until each watch has waited out its backoff. A restart refills them for the next test.
 	e.signalAgent("fra", "KILL")
 	e.awaitAgents()
 }

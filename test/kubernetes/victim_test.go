@@ -9,14 +9,12 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/drover-mesh/drover/agent/api/kube/v1alpha1"
 	"github.com/drover-mesh/drover/test/lab"
 	"github.com/drover-mesh/drover/test/testapp"
 )
@@ -175,26 +173,4 @@ func (v *victim) requireEnded(replaced bool) {
 	require.Equal(e.t, "data", p.exec("cat /data/file"))
 	v.requireStarts(0, 0)
 	e.requireOnly(p)
-}
-
-// requireOnly requires that the move leaves no Pod but p, which may be nil, and no Reservation.
-func (e *env) requireOnly(p *pod) {
-	for _, cluster := range e.clusters() {
-		e.eventually("no other Pod and no Reservation is left in "+cluster, func() error {
-			var pods, reservations corev1.PodList // only their metadata is read
-			if err := e.tryGet(cluster, "pods", &pods); err != nil {
-				return err
-			}
-			if err := e.tryGet(cluster, v1alpha1.GroupVersion().String()+":reservations", &reservations); err != nil {
-				return err
-			}
-			var left []string
-			for _, item := range slices.Concat(pods.Items, reservations.Items) {
-				if p == nil || item.UID != p.UID {
-					left = append(left, item.Name)
-				}
-			}
-			return leaked(left)
-		})
-	}
 }

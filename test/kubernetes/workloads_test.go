@@ -198,26 +198,25 @@ spec:
 	}
 }
 
+// replicas returns how many replicas the Deployment web asks for in a cluster.
+func (e *env) replicas(cluster string) int {
+	var deployment appsv1.Deployment
+	e.get(cluster, "apps/v1:deployments/web", &deployment)
+	return int(*deployment.Spec.Replicas)
+}
+
 func TestDeploymentAcrossClusters(t *testing.T) {
 	e := newEnv(t)
 	e.apply(east, workloadManifest("Deployment", 2))
 	e.apply(west, workloadManifest("Deployment", 0))
 	pods := e.pods(east, "app=web", 2)
-	replicas := func() (counts []int32) {
-		for _, cluster := range []string{east, west} {
-			var deployment appsv1.Deployment
-			e.get(cluster, "apps/v1:deployments/web", &deployment)
-			counts = append(counts, *deployment.Spec.Replicas)
-		}
-		return counts
-	}
 
 	p := e.moveReplica(pods[0], "fra")
-	require.Equal(t, []int32{1, 1}, replicas())
+	require.Equal(t, []int{1, 1}, []int{e.replicas(east), e.replicas(west)})
 	require.Equal(t, pods[1].UID, e.pod(east, "app=web").UID)
 
 	e.moveReplica(p, "nyc")
-	require.Equal(t, []int32{2, 0}, replicas())
+	require.Equal(t, []int{2, 0}, []int{e.replicas(east), e.replicas(west)})
 	e.pods(east, "app=web", 2)
 }
 
