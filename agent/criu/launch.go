@@ -18,10 +18,13 @@ func (r *Restore) adapt() error {
 	if o.Lazy && !exists(r.path(lazySocket)) {
 		return fmt.Errorf("nobody listens on %s", r.path(lazySocket))
 	}
-	for _, fix := range []func(images string) error{fixTimers, fixTimestamps, dropMounts, reviveMounts, dropProfiles, fixDroppable, clearShmRmidForced} {
+	for _, fix := range []func(images string) error{fixTimers, fixTimestamps, dropMounts, reviveMounts, fixDroppable, clearShmRmidForced} {
 		if err := fix(o.Images); err != nil {
 			return err
 		}
+	}
+	if err := setProfiles(o.Images, o.Confine); err != nil {
+		return err
 	}
 	if err := addReadOnly(o.Images, o.ReadOnly); err != nil {
 		return err

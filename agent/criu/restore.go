@@ -47,6 +47,9 @@ type RestoreOptions struct {
 	Shared     string            // directory of the omitted shared memory: a memfd for each, named by its source inode in hexadecimal; may be empty
 	KeepCgroup bool              `json:"-"` // the monitor is runc itself, and [Ready.Cancel] must not let it remove the cgroup
 	LeaveIPC   bool              // another restore into the same IPC namespace restores the System V objects
+	// Confine returns the AppArmor label that a thread gets, or "" for that of CRIU. An error stops the restore before it has
+	// created a process. If it is nil, all labels are dropped.
+	Confine func(Confinement) (label string, err error) `json:"-"`
 }
 
 // Restore is a restore in progress. All of its state is in its work directory, so any process can reopen it.

@@ -228,7 +228,7 @@ func (a *Arrivals) authorise(ctx context.Context, peer string, p Plan) (Plan, er
 		move, err := verifiedMove(v, p, pod)
 		return Plan{
 			ID: m.ID, Pod: pod, Source: m.Source, Target: m.Target, Mode: p.Mode, Terms: p.Terms, After: p.After, Standby: p.Standby, Chunks: p.Chunks,
-			Group: m.Group, Kubernetes: move,
+			Unconfining: p.Unconfining, Group: m.Group, Kubernetes: move,
 		}, true, err
 	})
 }

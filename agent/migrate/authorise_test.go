@@ -30,7 +30,7 @@ func TestPeerDecidesNothing(t *testing.T) {
 				w.start("ams")
 				defer w.drain()
 				p := w.reserve(t)
-				p.Chunks = true // what only the source can know is taken from it
+				p.Chunks, p.Unconfining = true, []string{"runc"} // what only the source can know is taken from it
 				lied := p
 				lie(&lied)
 				require.NoError(t, fra.arrivals.Prepare(t.Context(), "ams", lied))

@@ -76,6 +76,8 @@ type Plan struct {
 	Standby string `json:"standby,omitempty"`
 	// Preserves is the kinds of state that both ends can keep. It is set by preflight.
 	Preserves preserve.Set `json:"preserves,omitempty"`
+	// Unconfining names the AppArmor profiles of the pod that confine nothing, so the target need not have them. Preflight sets it.
+	Unconfining []string `json:"unconfining,omitempty"`
 	// Kubernetes describes the move of a kubelet's pod. It is nil for any other.
 	Kubernetes *kube.Move `json:"kubernetes,omitempty"`
 }

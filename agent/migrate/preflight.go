@@ -3,6 +3,7 @@ package migrate
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -67,6 +68,11 @@ type Facts struct {
 
 	// IPv6 says that the pod has IPv6 sockets. Older releases don't report it.
 	IPv6 bool `json:"ipv6,omitempty"`
+
+	// Profiles has the AppArmor profiles of the pod's processes, and whether each confines. Older releases don't report it.
+	Profiles map[string]bool `json:"profiles,omitempty"`
+	// Echoes says that the current host answers probes on the overlay. Older releases don't.
+	Echoes bool `json:"echoes,omitempty"`
 }
 
 // Imaged returns an upper bound on the bytes of memory that stay in the images even if memory is sent as pages.
@@ -79,6 +85,11 @@ func (f Facts) Imaged(o Omissions) int64 {
 		bytes -= f.SharedHugeBytes
 	}
 	return bytes
+}
+
+// profiles returns the names of the AppArmor profiles that confine the pod, or of those that don't.
+func (f Facts) profiles(confining bool) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(f.Profiles)), func(name string) bool { return f.Profiles[name] != confining })
 }
 
 // Usage is the disk usage of some files.
@@ -124,6 +135,8 @@ type Offer struct {
 	Chunks bool `json:"chunks,omitempty"`
 	// Cgroups says that containers can see their cgroups at the target.
 	Cgroups bool `json:"cgroups,omitempty"`
+	// Confines says that the target keeps the pod's AppArmor profiles, and has probed the overlay.
+	Confines bool `json:"confines,omitempty"`
 	// Restarts says that the target honours [Terms.Restart].
 	Restarts bool `json:"restarts,omitempty"`
 	// Standby repeats the one from the Facts if the target has its memory and accepts the changes since then.
@@ -211,6 +224,14 @@ func LookAhead(ctx context.Context, p Plan, s Source, t Target) (Preflight, erro
 			Node: p.Target, Reason: "its drover is older, and can't mount the pod's cgroup in its containers", Cure: "upgrade it first",
 		})
 	}
+	if !offer.Confines && len(facts.profiles(true)) > 0 { // not among the offer's refusals, which would also prevent a standby
+		facts.Refusals = append(facts.Refusals, Refusal{
+			Node: p.Target, Reason: "its drover is older, and would remove the pod's AppArmor profile", Cure: "upgrade it first",
+		})
+	}
+	if facts.Echoes && !offer.Confines {
+		offer.Notes = append(offer.Notes, "pod traffic to "+p.Target+" was not tested, because its drover is older")
+	}
 	ahead := Preflight{Plan: p, Facts: facts, Offer: offer, Took: time.Since(begun)}
 	lost, refusals := ahead.judgeFacts()
 	ahead.Offer.Warnings, ahead.Offer.Refusals = slices.Concat(offer.Warnings, lost), slices.Concat(offer.Refusals, refusals)
@@ -286,7 +307,7 @@ func (d *Departure) preflight(ctx context.Context) error {
 	}
 	d.plan.Chunks, d.plan.Terms.Restart = d.offer.Chunks, ahead.Plan.Terms.Restart
 	d.plan.Preserves = ahead.Facts.Host.Preserves.Intersect(d.offer.Preserves)
-	d.plan.Standby = ""
+	d.plan.Standby, d.plan.Unconfining = "", ahead.Facts.profiles(false)
 	if d.plan.memory().Ahead { // otherwise the pod would be frozen while its memory is compared
 		d.plan.Standby = d.offer.Standby
 	}

@@ -58,6 +58,16 @@ func TestOlderNodesAreRefused(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, older, len(ahead.Refusals()) == 1, "%v", ahead.Refusals())
 		}
+		for _, c := range []struct {
+			source, target map[string]bool
+			refused        bool
+		}{{map[string]bool{"named": true}, nil, true}, {map[string]bool{"named": true}, map[string]bool{}, false}, {map[string]bool{"runc": false}, nil, false}} {
+			ams.profiles, fra.profiles = c.source, c.target
+			ahead, err := LookAhead(t.Context(), w.plan(), source{ams}, peer{ams, w.hosts["fra"]})
+			require.NoError(t, err)
+			require.Equal(t, c.refused, len(ahead.Refusals()) == 1, "%v", ahead.Refusals())
+			require.Empty(t, ahead.Offer.Refusals, "a standby is still worth having")
+		}
 	})
 }
 

@@ -81,10 +81,11 @@ type agent struct {
 	stop     context.CancelFunc // cleanly
 	killed   atomic.Bool
 	arrivals *Arrivals
-	refusals []Refusal   // returned for every move, as source and as target
-	noPages  string      // why it can't take memory as pages
-	cgroups  bool        // it mounts cgroups in containers; set at only one end, it simulates mixed releases
-	hurries  atomic.Bool // its move no longer waits for the link
+	refusals []Refusal       // returned for every move, as source and as target
+	noPages  string          // why it can't take memory as pages
+	profiles map[string]bool // of its pods; as a target, it keeps them only if this is not nil
+	cgroups  bool            // it mounts cgroups in containers; set at only one end, it simulates mixed releases
+	hurries  atomic.Bool     // its move no longer waits for the link
 }
 
 // kill stops the agent as SIGKILL does: nothing that it tries afterwards has an effect.
@@ -227,7 +228,7 @@ func (a *agent) Watch(context.Context) <-chan struct{} {
 type source struct{ *agent }
 
 func (s source) Facts(context.Context, state.Pod) (Facts, error) {
-	return Facts{Refusals: s.refusals, Cgroups: s.cgroups}, s.at("facts", func() error { return nil })
+	return Facts{Refusals: s.refusals, Cgroups: s.cgroups, Profiles: s.profiles}, s.at("facts", func() error { return nil })
 }
 
 func (s source) Layer(_ context.Context, _ state.Digest, w io.Writer) error {
@@ -502,7 +503,7 @@ func (m *milestones) Close() error { m.once.Do(func() { close(m.broken) }); retu
 type destination struct{ *agent }
 
 func (d destination) Check(context.Context, Plan, Facts) (o Offer, err error) {
-	return Offer{Refusals: d.refusals, Cgroups: d.cgroups, NoPages: d.noPages, Missing: []state.Digest{"sha256:1"}}, d.at("check", func() error { return nil })
+	return Offer{Refusals: d.refusals, Cgroups: d.cgroups, Confines: d.profiles != nil, NoPages: d.noPages, Missing: []state.Digest{"sha256:1"}}, d.at("check", func() error { return nil })
 }
 func (d destination) Prepare(_ context.Context, p Plan) error {
 	return d.at("prepare", func() error {

@@ -25,6 +25,7 @@ type ContainerRestore struct {
 	Command    []string          // starts the container's monitor; the caller appends the restore options
 	Env        []string          // environment for Command
 	MonitorPid string            // file that holds the monitor's PID once Command has exited
+	Config     string            // the container's OCI configuration
 	CRIUConfig string            // file of CRIU options that the runtime passes on
 	Gate       string            // path in the container's bundle for a script that CRIU runs
 	Freezer    Freezer           // the cgroup in which the whole restore runs
@@ -55,7 +56,7 @@ func (r *Runtime) Restore(ctx context.Context, s Spec, record Record) (Restore, 
 		}
 		out.Containers = append(out.Containers, ContainerRestore{
 			Name: history.Name, Command: r.command(s, history.Name), Env: detached.Environ(), MonitorPid: p.conmonPid(),
-			CRIUConfig: p.criuConfig(), Gate: p.gate(), Freezer: r.Freezer(s.UID, history.Name), RuntimeLog: p.runcLog(),
+			Config: p.config(), CRIUConfig: p.criuConfig(), Gate: p.gate(), Freezer: r.Freezer(s.UID, history.Name), RuntimeLog: p.runcLog(),
 			Root: s.container(history.Name).Root, Bound: p.criuRoot(), ReadOnly: readOnlyPaths(),
 			Mounts: r.cgroupView(s.UID, history.Name).Sources(),
 		})

@@ -61,6 +61,7 @@ type Bundle struct {
 	Command    []string          // starts the container's monitor; the agent appends the restore options
 	Env        []string          // the command's environment
 	MonitorPid string            // file that holds the monitor's process id once Command has exited
+	Config     string            // the container's OCI configuration, which says how the runtime confines it
 	CRIUConfig string            // file of CRIU options that the runtime passes on
 	Gate       string            // where the agent may put a script for CRIU to run
 	Cgroup     string            // directory of the cgroup in which the restore runs

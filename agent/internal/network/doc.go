@@ -1,5 +1,5 @@
 // Package network keeps a node's network in line with the committed state: routes and held packets (routing), tracked connections
-// (flows), names, Services, NetworkPolicy, and the announcement of addresses (bgp, neighbor).
+// (flows), probes of the overlay (echo), names, Services, NetworkPolicy, and the announcement of addresses (bgp, neighbor).
 //
 // It may import the folders up to transfer, in the order of docs/ARCHITECTURE.md.
 package network

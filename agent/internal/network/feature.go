@@ -7,10 +7,12 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/mesh"
 	"github.com/drover-mesh/drover/agent/internal/mesh/offline"
 	"github.com/drover-mesh/drover/agent/internal/network/bgp"
+	"github.com/drover-mesh/drover/agent/internal/network/echo"
 	"github.com/drover-mesh/drover/agent/internal/network/flows"
 	"github.com/drover-mesh/drover/agent/internal/network/neighbor"
 	"github.com/drover-mesh/drover/agent/internal/network/routing"
 	"github.com/drover-mesh/drover/agent/internal/sys/conntrack"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // Feature holds what later features use.
@@ -54,6 +56,9 @@ func New(env feature.Env, host Host, m mesh.Feature) (f Feature, err error) {
 
 	f.WithState.Run(s.loops...)
 	f.WithState.Run(f.BGP.Run, proxy.Run, f.Flows.Cleaner(env.Log).Run, func(ctx context.Context) { f.Router.Run(ctx, self, m.LastKnown, env.Log) })
+	f.WithState.Run(func(ctx context.Context) {
+		echo.Answer(ctx, task.LogOnce(env.Log.Warn, "could not answer probes on the overlay; moves from this node are refused meanwhile"))
+	})
 	if !env.Kubernetes {
 		f.WithState.Run(f.Flows.Sweeper(env.Log).Run)
 	}

@@ -59,7 +59,7 @@ func New(
 	}
 	checker := &admission.Checker{
 		Node: n, Driver: env.Driver, Cache: stores.Cache, Checkpoints: stores.Checkpoints, Fence: keep.Fence, Layers: stores.Layers,
-		PageReceiver: carry.PageReceiver, Quota: stores.Quota,
+		Overlay: env.Config.Overlay, PageReceiver: carry.PageReceiver, Quota: stores.Quota, View: m.Quorum.View,
 	}
 	f.Restorer = &restore.Restorer{
 		Node: n, Driver: env.Driver, Backlog: host.Backlog, Fence: keep.Fence, PageReceiver: carry.PageReceiver, Pagers: carry.Pagers, Router: net.Router, Log: env.Log,

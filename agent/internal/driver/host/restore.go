@@ -148,7 +148,7 @@ func (r restore) Bundles() (all []driver.Bundle) {
 	for _, c := range r.staged.Containers {
 		all = append(all, driver.Bundle{
 			Name: c.Name, Command: c.Command, Env: c.Env, MonitorPid: c.MonitorPid, CRIUConfig: c.CRIUConfig, Gate: c.Gate,
-			Cgroup: c.Freezer.Path(), RuntimeLog: c.RuntimeLog, ReadOnly: c.ReadOnly, Mounts: c.Mounts,
+			Config: c.Config, Cgroup: c.Freezer.Path(), RuntimeLog: c.RuntimeLog, ReadOnly: c.ReadOnly, Mounts: c.Mounts,
 		})
 	}
 	return all

@@ -131,14 +131,11 @@ func (d *Driver) bundle(l local, c shim.Container) (driver.Bundle, error) {
 	b := driver.Bundle{
 		Name: c.Name, Command: []string{c.Wrapper, shim.RestoreCommand, c.ID}, Env: detached.Environ(), MonitorPid: c.RunFile(shim.AttemptFile),
 		CRIUConfig: c.RunFile(criuConfigFile), Gate: filepath.Join(filepath.Dir(c.Root), "gate.sh"), Cgroup: freezerOf(c).Path(),
-		RuntimeLog: c.RunFile(shim.RuncLogFile), ReadOnly: spec.Linux.ReadonlyPaths, Mounts: view.Sources(),
+		Config: c.RunFile("config.json"), RuntimeLog: c.RunFile(shim.RuncLogFile), ReadOnly: spec.Linux.ReadonlyPaths, Mounts: view.Sources(),
 		KeepCgroup: true, // containerd opens it only once, for statistics and OOM events
 	}
 	for destination, source := range c.Binds {
 		b.Mounts[mountName(destination)] = source
-	}
-	if profile := spec.Process.ApparmorProfile; profile != "" { // the images have none
-		b.Command = append(b.Command, "--lsm-profile", "apparmor:"+profile)
 	}
 	spec.Root.Path, spec.Mounts, spec.Hooks = c.Root, nil, nil
 	spec.Annotations = map[string]string{"org.criu.config": b.CRIUConfig}
@@ -155,7 +152,7 @@ func (d *Driver) bundle(l local, c shim.Container) (driver.Bundle, error) {
 		}
 	}
 	// An earlier attempt may have mounted the overlay, under which no file may change.
-	return b, errors.Join(runc.Unmount(c.Root), os.MkdirAll(c.Root, 0o700), shim.ReplaceJSON(c.RunFile("config.json"), spec))
+	return b, errors.Join(runc.Unmount(c.Root), os.MkdirAll(c.Root, 0o700), shim.ReplaceJSON(b.Config, spec))
 }
 
 func (r *restore) Bundles() []driver.Bundle { return r.bundles }

@@ -47,7 +47,7 @@ func (d *Destination) Check(ctx context.Context, p migrate.Plan, f migrate.Facts
 		return migrate.Offer{}, err
 	}
 	if len(found.Refusals) > 0 { // nothing else may look at a description that the cluster has rejected
-		return migrate.Offer{Cgroups: true, Restarts: true, Preserves: f.Host.Preserves, Refusals: refusalsOf(d.Node.Name, found)}, nil
+		return migrate.Offer{Cgroups: true, Confines: true, Restarts: true, Preserves: f.Host.Preserves, Refusals: refusalsOf(d.Node.Name, found)}, nil
 	}
 	more, err := checkHooks(ctx, d.Hooks, *p.Kubernetes, migrate.AsTarget)
 	if err != nil {

@@ -2,6 +2,7 @@ package admission
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -16,12 +17,15 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/custody/fencing"
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/node"
+	"github.com/drover-mesh/drover/agent/internal/pipeline/confine"
 	"github.com/drover-mesh/drover/agent/internal/preserve"
 	"github.com/drover-mesh/drover/agent/internal/storage"
 	"github.com/drover-mesh/drover/agent/internal/sys/disk"
 	"github.com/drover-mesh/drover/agent/internal/transfer/paging"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/route"
+	"github.com/drover-mesh/drover/configs"
+	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/volumes"
 )
 
@@ -40,8 +44,10 @@ type Checker struct {
 	Checkpoints  *checkpoint.Store
 	Fence        *fencing.Enforcer
 	Layers       *volumes.Store
+	Overlay      configs.Overlay
 	PageReceiver *paging.Receiver
 	Quota        *storage.Quota
+	View         func() state.View
 }
 
 // Check runs the target's preflight checks. It does not stop at the first refusal, so that the user sees all of them.
@@ -54,7 +60,7 @@ func (ck *Checker) Check(ctx context.Context, p migrate.Plan, f migrate.Facts) (
 	if err != nil {
 		return migrate.Offer{}, err
 	}
-	out := &findings{node: ck.Node.Name, offer: migrate.Offer{Cgroups: true, Chunks: true, Preserves: here.Preserves}}
+	out := &findings{node: ck.Node.Name, offer: migrate.Offer{Cgroups: true, Chunks: true, Confines: true, Preserves: here.Preserves}}
 	if err := features.Usable(); err != nil {
 		out.refuse("run drover doctor there", "%v", err)
 	}
@@ -77,6 +83,12 @@ func (ck *Checker) Check(ctx context.Context, p migrate.Plan, f migrate.Facts) (
 		return out.offer, err
 	}
 	out.firewall(p.Pod.Addrs())
+	// A standby or a restore is not refused for these, because the pod's state is at stake there.
+	if moves := p.Source != p.Target && p.ID != node.CaptureID(p.Pod.UID); moves {
+		if err := errors.Join(out.profiles(f, confine.Profiles), ck.checkReachable(ctx, out, p, f)); err != nil {
+			return out.offer, err
+		}
+	}
 	if !features.Patched {
 		out.unpatched(f, node.ReadMemory().Total)
 	}
@@ -215,6 +227,15 @@ func (out *findings) addresses(addrs []netip.Addr) error {
 		}
 	}
 	return nil
+}
+
+// profiles refuses a pod whose AppArmor profiles this node lacks. The restore would find that only after the freeze.
+func (out *findings) profiles(f migrate.Facts, list string) error {
+	missing, err := confine.Missing(f.Profiles, list)
+	for _, name := range missing {
+		out.refuse("load that profile there, or choose a node that has it", "it lacks the AppArmor profile %.200s, which confines the pod", name)
+	}
+	return err
 }
 
 // firewall warns if a packet filter would make the pod unreachable.

@@ -231,7 +231,7 @@ func (rs *Restorer) stageEarly(ctx context.Context, p migrate.Plan) (*earlyResto
 
 // launchEarly launches each container of a staged restore. If one fails, it leaves nothing behind.
 func (rs *Restorer) launchEarly(ctx context.Context, p migrate.Plan, r driver.EarlyRestore, netns string) (_ *earlyRestore, err error) {
-	dir, work := rs.Node.MoveDir(p.ID), filepath.Join(rs.Node.MoveDir(p.ID), "restore")
+	work := filepath.Join(rs.Node.MoveDir(p.ID), "restore")
 	workDirs, err := makeWorkDirs(work, r)
 	if err != nil {
 		return nil, err
@@ -246,7 +246,7 @@ func (rs *Restorer) launchEarly(ctx context.Context, p migrate.Plan, r driver.Ea
 		}
 	}()
 	for _, c := range r.Bundles() {
-		o, err := rs.containerOptions(ctx, dir, workDirs, c, p.Mode != migrate.StopCopy)
+		o, err := rs.containerOptions(ctx, p, workDirs, c)
 		if err == nil {
 			err = r.Launch(c, func() error { return out.launch(ctx, o) })
 		}

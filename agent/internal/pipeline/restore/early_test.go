@@ -2,6 +2,7 @@ package restore
 
 import (
 	"errors"
+	"os"
 	"path/filepath"
 	"testing"
 	"testing/synctest"
@@ -32,16 +33,23 @@ func TestReadyWaitsOnlyForDumpedContainers(t *testing.T) {
 }
 
 // oneContainer is the staged restore of a pod with the container "main".
-type oneContainer struct{ driver.EarlyRestore }
+type oneContainer struct {
+	driver.EarlyRestore
+	config string
+}
 
-func (oneContainer) Bundles() []driver.Bundle { return []driver.Bundle{{Name: "main"}} }
+func (c oneContainer) Bundles() []driver.Bundle {
+	return []driver.Bundle{{Name: "main", Config: c.config}}
+}
 
 func (oneContainer) Launch(driver.Bundle, func() error) error { return errors.New("runc is missing") }
 
 // The restore would take leftovers for those of a killed agent, and remove the pod's network with its held packets.
 func TestFailedEarlyLaunchLeavesNothing(t *testing.T) {
 	rs := &Restorer{Node: &node.Node{RunDir: t.TempDir()}}
-	_, err := rs.launchEarly(t.Context(), migrate.Plan{ID: "m1", Mode: migrate.StopCopy}, oneContainer{}, "")
+	pod := oneContainer{config: filepath.Join(t.TempDir(), "config.json")}
+	require.NoError(t, os.WriteFile(pod.config, []byte("{}"), 0o600))
+	_, err := rs.launchEarly(t.Context(), migrate.Plan{ID: "m1", Mode: migrate.StopCopy}, pod, "")
 	require.EqualError(t, err, "container main: runc is missing")
 	require.NoDirExists(t, filepath.Join(rs.Node.MoveDir("m1"), "restore"))
 }

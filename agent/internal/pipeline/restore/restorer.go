@@ -15,6 +15,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/driver/process"
 	"github.com/drover-mesh/drover/agent/internal/network/routing"
 	"github.com/drover-mesh/drover/agent/internal/node"
+	"github.com/drover-mesh/drover/agent/internal/pipeline/confine"
 	"github.com/drover-mesh/drover/agent/internal/preserve"
 	"github.com/drover-mesh/drover/agent/internal/sys/disk"
 	"github.com/drover-mesh/drover/agent/internal/transfer/backlog"
@@ -118,8 +119,7 @@ func (rs *Restorer) begin(ctx context.Context, p migrate.Plan, early *earlyResto
 // startRestore starts CRIU for each container. ipc names the container whose images hold the pod's System V objects.
 func (rs *Restorer) startRestore(ctx context.Context, p migrate.Plan, r driver.Restore, netns, ipc string) (podRestore, error) {
 	var out podRestore
-	dir, lazy := rs.Node.MoveDir(p.ID), p.Mode != migrate.StopCopy
-	work := filepath.Join(dir, "restore")
+	work := filepath.Join(rs.Node.MoveDir(p.ID), "restore")
 	workDirs, err := makeWorkDirs(work, r)
 	if err != nil {
 		return out, err
@@ -143,7 +143,7 @@ func (rs *Restorer) startRestore(ctx context.Context, p migrate.Plan, r driver.R
 		return out, err
 	}
 	for _, c := range r.Bundles() {
-		o, err := rs.containerOptions(ctx, dir, workDirs, c, lazy)
+		o, err := rs.containerOptions(ctx, p, workDirs, c)
 		if err != nil {
 			return out, err
 		}
@@ -220,13 +220,21 @@ func (rs *Restorer) startPager(ctx context.Context, p migrate.Plan, r *podRestor
 }
 
 // containerOptions returns the options for the CRIU restore of one container.
-func (rs *Restorer) containerOptions(ctx context.Context, dir string, workDirs map[string]string, c driver.Bundle, lazy bool) (criu.RestoreOptions, error) {
+func (rs *Restorer) containerOptions(ctx context.Context, p migrate.Plan, workDirs map[string]string, c driver.Bundle) (criu.RestoreOptions, error) {
 	o := criu.RestoreOptions{
-		Images: filepath.Join(dir, "images", c.Name), Work: workDirs[c.Name], Gate: c.Gate, Command: c.Command, Env: c.Env,
+		Images: filepath.Join(rs.Node.MoveDir(p.ID), "images", c.Name), Work: workDirs[c.Name], Gate: c.Gate, Command: c.Command, Env: c.Env,
 		MonitorPid: c.MonitorPid, CRIUConfig: c.CRIUConfig, Cgroup: c.Cgroup, RuntimeLog: c.RuntimeLog, Mounts: c.Mounts,
-		ReadOnly: c.ReadOnly, KeepCgroup: c.KeepCgroup, Lazy: lazy,
+		ReadOnly: c.ReadOnly, KeepCgroup: c.KeepCgroup, Lazy: p.Mode != migrate.StopCopy,
 	}
-	if !lazy {
+	confined, err := confine.Read(c.Config, confine.Profiles)
+	if err != nil {
+		return o, err
+	}
+	confined.Unconfining = p.Unconfining
+	if o.Confine = confined.Admit; p.Source == p.Target {
+		o.Confine = confined.Relabel
+	}
+	if !o.Lazy {
 		return o, nil
 	}
 	forAll, err := criu.HugePagesForAll()

@@ -10,6 +10,8 @@ import (
 
 	"github.com/drover-mesh/drover/agent/criu"
 	"github.com/drover-mesh/drover/agent/internal/driver"
+	"github.com/drover-mesh/drover/agent/internal/driver/process"
+	"github.com/drover-mesh/drover/agent/internal/pipeline/confine"
 	"github.com/drover-mesh/drover/agent/internal/preserve"
 	"github.com/drover-mesh/drover/agent/internal/sys/disk"
 	"github.com/drover-mesh/drover/agent/internal/transfer/memsync"
@@ -21,6 +23,10 @@ import (
 // Facts implements [migrate.Source].
 func (s *Source) Facts(ctx context.Context, p state.Pod) (migrate.Facts, error) {
 	facts, err := s.facts(ctx, p, preflight.Target{Reservations: true}) // reserved address space matters only before a move starts
+	if err == nil {
+		facts.Echoes = true
+		facts.Profiles, err = confine.InUse("/proc", process.IDs(s.Driver, p), confine.Profiles)
+	}
 	if why := cmp.Or(s.Sharing.CheckLeftBehind(p), s.Sharing.CheckDescriptors(p)); why != nil {
 		facts.Refusals = append(facts.Refusals, migrate.Refusal{Node: s.Node.Name, Reason: why.Error(), Cure: "try again when one of the pods has stopped"})
 	}
