@@ -19,16 +19,18 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/cmd/internal/daemon"
 	"github.com/drover-mesh/drover/internal/kube"
+	"github.com/drover-mesh/drover/internal/kube/controller"
 	"github.com/drover-mesh/drover/internal/kube/install"
 	"github.com/drover-mesh/drover/internal/kube/install/host"
 	"github.com/drover-mesh/drover/internal/kube/install/member"
 	"github.com/drover-mesh/drover/internal/kube/shim"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // plainConfig exists on a host that has joined a mesh with drover mesh init or join.
 const plainConfig = "/etc/drover/agent.yaml"
 
-// prepare installs drover's programs and containerd's handler. It needs no API server.
+// prepare installs drover's programs and containerd's handler. It needs the API server only if containerd must restart.
 func prepare(ctx context.Context, s install.Settings, log *slog.Logger) error {
 	if _, err := os.Stat(plainConfig); err == nil {
 		return fmt.Errorf("this host is a plain node of a mesh, as %s exists; run drover agent reset and drover mesh leave on it", plainConfig)
@@ -50,8 +52,21 @@ func prepare(ctx context.Context, s install.Settings, log *slog.Logger) error {
 	if err := errors.Join(cni.Save(install.Dir), cni.InstallPlugin(shim.BinDir)); err != nil {
 		return err
 	}
-	return containerd.AddHandler(context.WithoutCancel(ctx)) // a restart that is cut short could leave containerd down
+	if err := system().Apply(ctx); err != nil {
+		log.Warn("could not apply all settings to the node; kubectl drover doctor shows what it lacks", "err", err)
+	}
+	clients, err := kubernetes.NewForConfig(restConfig(s.Cluster.APIServer))
+	if err != nil {
+		return err
+	}
+	turn := member.Turn{Leases: clients.CoordinationV1().Leases(os.Getenv("POD_NAMESPACE")), Node: os.Getenv("NODE_NAME"), Waiting: func(why string) {
+		log.Info(why)
+		_ = os.WriteFile(podPath(statusFile), []byte(why), 0o644) // the log has it too
+	}}
+	return containerd.AddHandler(ctx, func(change func() error) error { return turn.Do(ctx, change) })
 }
+
+func system() host.System { return host.System{From: podPath(systemDir), Root: "/"} }
 
 // apiService returns the address that the kubelet gives the pod for the API server.
 func apiService() string {
@@ -84,6 +99,7 @@ func runAgent(ctx context.Context, s install.Settings, log *slog.Logger) error {
 	name, namespace := os.Getenv("NODE_NAME"), os.Getenv("POD_NAMESPACE")
 	reporter := member.NewReporter(clients, namespace, os.Getenv("POD_NAME"), name, podPath(statusFile), log)
 	m := &member.Member{Client: clients, Settings: s, Node: name, Namespace: namespace, Dir: install.Dir, Reporter: reporter, Log: log}
+	m.Chainer = &host.Chainer{CNI: cni, From: shim.BinDir}
 	if service, err := netip.ParseAddrPort(apiService()); err == nil && service.Addr().Is4() {
 		m.APIService = service
 	}
@@ -93,7 +109,7 @@ func runAgent(ctx context.Context, s install.Settings, log *slog.Logger) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	loops.Go(func() { reporter.Run(ctx) })
-	loops.Go(func() { keepChained(ctx, cni, reporter) })
+	loops.Go(func() { keepChained(ctx, m) })
 
 	config, described, err := m.Start(ctx)
 	if err != nil {
@@ -101,8 +117,9 @@ func runAgent(ctx context.Context, s install.Settings, log *slog.Logger) error {
 	}
 	log = config.Log.Logger(os.Stderr)
 	daemon.RedirectStandardLog(log)
+	controller.UseLogger(log.With("part", "controller"))
 	webhook := netip.AddrPortFrom(config.Address.Addr(), s.Cluster.WebhookPort)
-	node, err := newNode(described, connection, namespace, webhook.String(), log)
+	node, err := newNode(described, connection, m, webhook.String(), log)
 	if err != nil {
 		return err
 	}
@@ -117,9 +134,11 @@ func runAgent(ctx context.Context, s install.Settings, log *slog.Logger) error {
 }
 
 // keepChained adds drover's plugin to the CNI's configuration whenever it is missing, until ctx ends.
-func keepChained(ctx context.Context, cni host.CNI, reporter *member.Reporter) {
+func keepChained(ctx context.Context, m *member.Member) {
+	failed := task.LogOnce(m.Log.Warn, "pods can't move to or from this node")
 	for {
-		reporter.Chained(cni.Chain(shim.BinDir))
+		_, err := m.CheckCNI()
+		failed.Note(ctx, err)
 		select {
 		case <-ctx.Done():
 			return

@@ -28,6 +28,7 @@ func init() { runtime.LockOSThread() }
 // Paths in the pod.
 const (
 	imageDir       = "/opt/drover/bin"
+	systemDir      = "/opt/drover/run"
 	settingsFile   = "/etc/drover/" + install.SettingsKey
 	accountDir     = "/var/run/secrets/kubernetes.io/serviceaccount"
 	statusFile     = "/status" // the node's problem; empty if it is ready
@@ -78,6 +79,8 @@ func run(ctx context.Context, args []string, log *slog.Logger) error {
 		return serve(ctx)
 	case install.Dial:
 		return dial(ctx, args[1:])
+	case install.Follow:
+		return follow(ctx, args[1:])
 	}
 	return onNode(ctx, imageProgram(), args...)
 }

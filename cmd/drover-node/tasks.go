@@ -68,6 +68,9 @@ func check(ctx context.Context, s install.Settings, log *slog.Logger) doctor.Rep
 			f.Level, f.Found, f.Cure = doctor.Fail, err.Error(), "delete the node's pod of the DaemonSet; the next one installs it again"
 			report.Ready = false
 		}
+		if unfit, ok := errors.AsType[*install.UnfitError](err); ok {
+			f.Found, f.Cure = unfit.Reason, unfit.Fix
+		}
 		report.Findings = append(report.Findings, f)
 	}
 	containerd, err := host.FindContainerd(s.Containerd, log)
@@ -76,6 +79,10 @@ func check(ctx context.Context, s install.Settings, log *slog.Logger) doctor.Rep
 	}
 	add("containerd", "has the handler drover", "it runs the pods of the RuntimeClass through drover's wrapper", err)
 	cni, err := host.LoadCNI(install.Dir)
+	if err == nil {
+		plugins, _ := cni.Plugins() // Check has the same error
+		_, err = s.CNI.Judge(plugins)
+	}
 	if err == nil {
 		file, err = cni.Check()
 	}
@@ -120,7 +127,7 @@ func remove(ctx context.Context, s install.Settings, log *slog.Logger) (result i
 			result.Notes = append(result.Notes, fmt.Sprintf("to mount a volume again after a reboot, add to /etc/fstab: %s/files.ext4 %[1]s ext4 loop 0 0", dir))
 		}
 	}
-	return result, errors.Join(err, host.RemoveCgroup())
+	return result, errors.Join(err, system().Remove(), host.RemoveCgroup())
 }
 
 const claimsDir = shim.Dir + "/claims"

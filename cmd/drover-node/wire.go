@@ -11,12 +11,14 @@ import (
 	"github.com/drover-mesh/drover/internal/kube/claims"
 	"github.com/drover-mesh/drover/internal/kube/cluster"
 	"github.com/drover-mesh/drover/internal/kube/controller"
+	"github.com/drover-mesh/drover/internal/kube/install/member"
 	"github.com/drover-mesh/drover/internal/kube/tokens"
 	"github.com/drover-mesh/drover/state"
 )
 
 // newNode builds the parts of the agent that talk to the API server. It does not contact that server.
-func newNode(k state.KubernetesNode, connection *rest.Config, namespace, webhookAddr string, log *slog.Logger) (kube.Node, error) {
+func newNode(k state.KubernetesNode, connection *rest.Config, m *member.Member, webhookAddr string, log *slog.Logger) (kube.Node, error) {
+	namespace := m.Namespace
 	objects, err := client.New(connection, client.Options{})
 	if err != nil {
 		return kube.Node{}, err
@@ -30,7 +32,7 @@ func newNode(k state.KubernetesNode, connection *rest.Config, namespace, webhook
 	lister := &cluster.Lister{API: objects, Name: k.Name}
 	return kube.Node{
 		KubernetesNode: k,
-		Objects:        cluster.New(objects, self, log.With("part", "cluster"), claims.New(objects, namespace), keeper),
+		Objects:        cluster.New(objects, self, log.With("part", "cluster"), cluster.BothEnds(m.PreflightCNI), claims.New(objects, namespace), keeper),
 		Requests:       requests,
 		Lister:         lister,
 		Tokens:         keeper,

@@ -6,6 +6,19 @@ metadata:
   name: drover-system
   labels: {app.kubernetes.io/name: drover, pod-security.kubernetes.io/enforce: privileged}
 ---
+# A cluster can limit the system's classes to namespaces that have a quota for them.
+apiVersion: v1
+kind: ResourceQuota
+metadata:
+  name: drover-priority
+  namespace: drover-system
+  labels: {app.kubernetes.io/name: drover}
+spec:
+  hard: {pods: 100k}
+  scopeSelector:
+    matchExpressions:
+      - {scopeName: PriorityClass, operator: In, values: ["system-node-critical"]}
+---
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -44,6 +57,7 @@ data:
       podCIDRs: []
       webhookPort: 7443
     cni:
+      allow: []
       binDir: ""
       confDir: ""
     containerd:
@@ -56,6 +70,9 @@ data:
       create: false
       gossipPort: 7946
       name: drover
+      newPorts:
+        gossip: 7401
+        overlay: 7402
       overlay: vxlan
       podCIDR: 10.88.0.0/16
       port: 7400
@@ -397,8 +414,8 @@ rules:
   - {apiGroups: [""], resources: [secrets], resourceNames: [drover-join], verbs: [get, update]}
   # An agent reports its status in an annotation of its pod.
   - {apiGroups: [""], resources: [pods], verbs: [patch]}
-  # The agents elect a leader, and renew the certificate of the eviction webhook.
-  - {apiGroups: [coordination.k8s.io], resources: [leases], resourceNames: [drover-leader], verbs: [get, update]}
+  # The agents elect a leader, take turns to restart containerd, and renew the certificate of the eviction webhook.
+  - {apiGroups: [coordination.k8s.io], resources: [leases], resourceNames: [drover-leader, drover-restart], verbs: [get, update]}
   - {apiGroups: [""], resources: [secrets], resourceNames: [drover-eviction], verbs: [get, update]}
   # The agents record the volumes that they are replacing, and the Secrets that they have made for tokens.
   - {apiGroups: [""], resources: [configmaps], verbs: [get, list, create, update, delete]}
@@ -437,10 +454,10 @@ spec:
     metadata:
       labels: {app.kubernetes.io/name: drover, app.kubernetes.io/component: node}
       annotations:
-        drover.dev/settings-checksum: "3e1eef6db954d44e9dc6e72f121f2db8fe1cf1b169788f5e6507a01cd4546398"
+        drover.dev/settings-checksum: "9eca74de9d2d494b0033899523faf3ec97e45cf875944a5a791fef0dd017b25b"
     spec:
       serviceAccountName: drover
-      priorityClassName: system-node-critical
+      priorityClassName: "system-node-critical"
       # The container enters the namespaces of the node's first process, and runs the agent there.
       hostPID: true
       hostNetwork: true
@@ -494,6 +511,14 @@ apiVersion: coordination.k8s.io/v1
 kind: Lease
 metadata:
   name: drover-leader
+  namespace: drover-system
+  labels: {app.kubernetes.io/name: drover}
+---
+# The node that holds this Lease may restart its containerd.
+apiVersion: coordination.k8s.io/v1
+kind: Lease
+metadata:
+  name: drover-restart
   namespace: drover-system
   labels: {app.kubernetes.io/name: drover}
 ---

@@ -14,6 +14,14 @@ bin=opt/drover/bin
 doc=usr/share/doc
 for program in drover drover-node drover-runtime drover-cni; do place "$dir/$program" $bin/$program 755; done
 
+# The settings that the package gives a plain host, laid out as they go under a node's /run.
+run=opt/drover/run
+place "$package/sysctl.conf" $run/sysctl.d/50-drover.conf
+place "$package/modules.conf" $run/modules-load.d/drover.conf
+place "$package/networkd.conf" $run/systemd/networkd.conf.d/50-drover.conf
+place "$package/devices.network" $run/systemd/network/10-drover.network
+place "$package/networkmanager.conf" $run/NetworkManager/conf.d/10-drover.conf
+
 # The C programs run on the node, whose distribution is unknown, so they bring their loader and libraries. CRIU calls tar, gzip
 # and ip, and the agent calls mkfs.ext4 and nsenter.
 built=$("$tree/configs/deps.sh" criu-build)

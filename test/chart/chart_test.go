@@ -136,3 +136,30 @@ func TestEnvReachesTheAgent(t *testing.T) {
 	assert.Equal(t, "NODE_NAME", env[0].Name)
 	assert.Equal(t, "headers", env[len(env)-1].ValueFrom.SecretKeyRef.Key)
 }
+
+func TestSystemPriorityComesWithItsQuota(t *testing.T) {
+	for values, class := range map[string]string{
+		"":                        "system-node-critical",
+		"priorityClassName: null": "system-node-critical", // as after an upgrade with --reuse-values
+		"priorityClassName: high": "high",
+		`priorityClassName: ""`:   "",
+	} {
+		objects := render(t, values)
+		pod, _ := agent(t, objects)
+		assert.Equal(t, class, pod.Spec.PriorityClassName, values)
+		quota, has := objects["ResourceQuota/drover-priority"]
+		if assert.Equal(t, strings.HasPrefix(class, "system-"), has, values) && has {
+			var spec corev1.ResourceQuotaSpec
+			require.NoError(t, json.Unmarshal(quota.Spec, &spec))
+			assert.Equal(t, []string{class}, spec.ScopeSelector.MatchExpressions[0].Values)
+		}
+	}
+}
+
+func TestNewMeshAvoidsThePortsOfCalicoAndMetalLB(t *testing.T) {
+	_, settings := agent(t, render(t, ""))
+	ports := settings.Mesh.NewPorts
+	for _, port := range []uint16{ports.Gossip, ports.Overlay, ports.Overlay + 1} {
+		assert.NotContains(t, []uint16{0, 4789, 7946, 8472, 51820, 51821, settings.Mesh.Port}, port)
+	}
+}

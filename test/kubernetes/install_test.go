@@ -128,9 +128,34 @@ func TestDaemonSetComesAndGoes(t *testing.T) {
 	require.Equal(t, nodes, e.meshNodes())
 }
 
+func TestRestartOfContainerdWaitsForItsTurn(t *testing.T) {
+	e := newExclusiveEnv(t)
+	hold := func(node string) {
+		e.kubectl(west, "patch", inDroverNamespace, "lease/drover-restart", "--type=merge", "--patch", `{"spec": {"holderIdentity": "`+node+`"}}`)
+	}
+	t.Cleanup(func() { hold(""); e.awaitAgents() })
+	hold("another")
+	before := e.on("fra", "pidof", "containerd")
+	e.on("fra", "cp", "/etc/containerd/config.toml.before-drover", "/etc/containerd/config.toml")
+	e.kubectl(west, "delete", inDroverNamespace, "pods", agentPods)
+	e.eventually("the readiness probe says why", func() error {
+		if events := e.kubectl(west, "get", inDroverNamespace, "events"); !strings.Contains(events, "it is the turn of node another") {
+			return errors.New(events)
+		}
+		return nil
+	})
+	require.Equal(t, before, e.on("fra", "pidof", "containerd"))
+
+	hold("")
+	e.awaitAgents()
+	require.NotEqual(t, before, e.on("fra", "pidof", "containerd"))
+	require.Empty(t, e.kubectl(west, "get", inDroverNamespace, "lease/drover-restart", "--output=jsonpath={.spec.holderIdentity}"))
+	e.runPod("fra", "web")
+}
+
 func TestPluginIsChainedAgain(t *testing.T) {
 	e := newExclusiveEnv(t)
-	const file = "/etc/cni/net.d/10-lab.conflist"
+	const file = conflist
 	chained := e.on("fra", "cat", file)
 	plain := strings.Replace(chained, ",\n    {\"type\": \"drover-cni\"}", "", 1)
 	require.NotContains(t, plain, "drover")
@@ -146,6 +171,9 @@ func TestPlainHostSharesTheMesh(t *testing.T) {
 	require.Subset(t, e.meshNodes(), []string{"east-ams", "east-nyc", "west-fra", host})
 	require.Contains(t, e.kubectl(west, "exec", inDroverNamespace, "daemonset/drover", "--", "drover", "node", "ls"), host)
 
+	require.Contains(t, e.on("fra", "cat", "/var/lib/drover/node/agent.yaml"), "gossip: "+e.address("fra")+":7401\n")
+	require.Contains(t, e.on(host, "ip", "-details", "link", "show", "drover-vx"), "dstport 7402 ")
+
 	p := e.runPod("ams", "web").migrate("--to-cluster", west)
 	require.Contains(t, e.on(host, "drover", "get", "pods"), "web."+e.ns+"."+east)
 	client := e.connect(host, p.counter())
@@ -153,24 +181,27 @@ func TestPlainHostSharesTheMesh(t *testing.T) {
 	e.unbroken(client)
 }
 
+// examine runs kubectl drover doctor, and returns its findings by "NODE/CHECK".
+func (e *env) examine(cluster string) (map[string]doctor.Finding, error) {
+	e.t.Helper()
+	out, err := e.tryKubectl(cluster, "drover", "doctor", inDroverNamespace, "--output=json")
+	var report struct {
+		Findings []struct {
+			Node string
+			doctor.Finding
+		}
+	}
+	require.NoError(e.t, json.Unmarshal([]byte(out), &report), "%s%v", out, err)
+	found := map[string]doctor.Finding{}
+	for _, f := range report.Findings {
+		found[f.Node+"/"+f.Check] = f.Finding
+	}
+	return found, err
+}
+
 func TestDoctor(t *testing.T) {
 	e := newExclusiveEnv(t)
-	examine := func() (map[string]doctor.Finding, error) {
-		out, err := e.tryKubectl(east, "drover", "doctor", inDroverNamespace, "--output=json")
-		var report struct {
-			Findings []struct {
-				Node string
-				doctor.Finding
-			}
-		}
-		require.NoError(t, json.Unmarshal([]byte(out), &report), "%s%v", out, err)
-		found := map[string]doctor.Finding{}
-		for _, f := range report.Findings {
-			found[f.Node+"/"+f.Check] = f.Finding
-		}
-		return found, err
-	}
-	found, err := examine()
+	found, err := e.examine(east)
 	require.NoError(t, err, found)
 	for _, check := range []string{"ams/agent", "ams/criu", "nyc/runc", "nyc/containerd", "nyc/CNI", "/moved address"} {
 		require.Equal(t, doctor.OK, found[check].Level, "%s: %+v", check, found[check])
@@ -183,7 +214,7 @@ func TestDoctor(t *testing.T) {
 	// This is how a CNI acts that drops packets from the pod network of another node.
 	t.Cleanup(func() { e.on("nyc", "nft", "delete table ip strict") })
 	e.on("nyc", "nft", `table ip strict { chain in { type filter hook forward priority 0; tcp dport 8080 ip daddr 10.244.1.0/24 drop; }; }`)
-	found, err = examine()
+	found, err = e.examine(east)
 	requireExitCode(t, 6, err)
 	require.Equal(t, doctor.Fail, found["/moved address"].Level)
 	require.Contains(t, found["/moved address"].Found, "a pod on ams does not reach")
@@ -220,7 +251,7 @@ func TestUninstallAndJoinAgain(t *testing.T) {
 				return labs || !strings.Contains(line, "drover") && !strings.Contains(line, "drv")
 			})))
 		})
-		const kinds = "all,configmaps,secrets,serviceaccounts,leases,endpointslices,roles,rolebindings,clusterroles,clusterrolebindings,crds," +
+		const kinds = "all,configmaps,secrets,serviceaccounts,leases,resourcequotas,endpointslices,roles,rolebindings,clusterroles,clusterrolebindings,crds," +
 			"runtimeclasses,validatingwebhookconfigurations,validatingadmissionpolicies,validatingadmissionpolicybindings"
 		e.eventually("nothing is left in west", func() error {
 			names := strings.Fields(e.kubectl(west, "get", kinds, "--all-namespaces", "--output=name"))

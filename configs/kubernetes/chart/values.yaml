@@ -19,8 +19,12 @@ mesh:
   trust: strict
   # The pod network of plain hosts in the mesh. It must not overlap that of any cluster.
   podCIDR: 10.88.0.0/16
-  # The ports on each node's InternalIP, both UDP and TCP: one for moves and Raft, and one for gossip.
+  # A new mesh's ports for gossip (UDP and TCP) and for pod traffic (UDP; wireguard takes the next one too). Set them alike in all
+  # clusters. A mesh that exists keeps its own.
+  newPorts: {gossip: 7401, overlay: 7402}
+  # The port on each node's InternalIP for moves and Raft, both UDP and TCP.
   port: 7400
+  # Any other value replaces the mesh's gossip port on this cluster's nodes.
   gossipPort: 7946
 
 containerd:
@@ -34,10 +38,12 @@ containerd:
   # Runs on the node after the configuration has changed, for example [systemctl, restart, containerd].
   restartCommand: []
 
-# The defaults are the directories in containerd's configuration.
 cni:
+  # The defaults are the directories in containerd's configuration.
   confDir: ""
   binDir: ""
+  # Plugins with which pods may move without a test by kubectl drover doctor, by their "type", such as [calico].
+  allow: []
 
 metrics:
   # Serve /metrics, /healthz and /readyz on each node's InternalIP, without TLS or authentication. podMonitor turns this on too.
@@ -73,6 +79,9 @@ image:
   tag: ""
   pullPolicy: IfNotPresent
   pullSecrets: []
+
+# The priority of the agents. For a class of the system, the chart adds the ResourceQuota without which GKE rejects their pods.
+priorityClassName: system-node-critical
 
 # The nodes that run drover.
 nodeSelector:

@@ -3,6 +3,7 @@ package cluster
 import (
 	"encoding/json"
 	"fmt"
+	"net/netip"
 	"strings"
 	"testing"
 
@@ -35,7 +36,7 @@ func runningPod(t testing.TB, changes ...string) *corev1.Pod {
 	return decode[corev1.Pod](t, append([]string{`
 metadata: {namespace: shop, name: web-0, uid: source, labels: {app: web}}
 spec: {nodeName: ams, runtimeClassName: drover, containers: [{name: app, image: "redis:7"}]}
-status: {phase: Running, containerStatuses: [{name: app, imageID: "docker.io/library/redis@sha256:aa", state: {running: {}}}]}
+status: {phase: Running, podIP: 10.244.1.4, containerStatuses: [{name: app, imageID: "docker.io/library/redis@sha256:aa", state: {running: {}}}]}
 `}, changes...)...)
 }
 
@@ -232,7 +233,7 @@ func TestStartFailure(t *testing.T) {
 }
 
 func newMove(t testing.TB, target kube.Place, changes ...string) kube.Move {
-	return kube.Move{ID: "m-1", Source: ams, Target: target, Pod: runningPod(t, changes...), TargetName: "web-0"}
+	return kube.Move{ID: "m-1", Addr: netip.MustParseAddr("10.244.1.4"), Source: ams, Target: target, Pod: runningPod(t, changes...), TargetName: "web-0"}
 }
 
 func TestValidate(t *testing.T) {

@@ -5,10 +5,12 @@ import (
 	"errors"
 	"log/slog"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
@@ -142,6 +144,29 @@ func TestAnotherPodOfTheNameIsLeftAlone(t *testing.T) {
 	require.NoError(t, r.target.Discard(t.Context(), r.Move))
 	require.NoError(t, r.source.Retire(t.Context(), r.Move))
 	require.Equal(t, before, r.pod(t))
+}
+
+func TestNewPodMustHaveTheAddress(t *testing.T) {
+	r := newReplacement(t)
+	r.Pod.Status.PodIP = "10.244.2.6" // the new Pod gets this status
+	require.ErrorContains(t, r.target.Create(t.Context(), r.Move), `has the address "10.244.2.6" instead of 10.244.1.4`)
+}
+
+func TestReservationExpiresByTheServersClock(t *testing.T) {
+	m, now := newMove(t, nyc), metav1.NewTime(time.Now().Add(7*time.Minute).Truncate(time.Second))
+	api := fake.NewClientBuilder().WithInterceptorFuncs(interceptor.Funcs{
+		Create: func(_ context.Context, _ client.WithWatch, object client.Object, _ ...client.CreateOption) error {
+			if _, isPod := object.(*corev1.Pod); isPod {
+				return errors.New(policyName + " denied request")
+			}
+			object.SetCreationTimestamp(now)
+			return nil
+		},
+	}).Build()
+	c, written := &cluster{api: api, self: nyc}, reservationObject(m)
+	require.NoError(t, c.holdWorkload(t.Context(), m, &metav1.OwnerReference{UID: "owner"}))
+	require.NoError(t, api.Get(t.Context(), client.ObjectKeyFromObject(written), written))
+	require.Equal(t, map[string]any{"ownerUID": "owner", "expires": now.Add(workloadHold).UTC().Format(time.RFC3339)}, written.Object["spec"])
 }
 
 func TestCreateNeedsTheNamespacesConsent(t *testing.T) {

@@ -107,12 +107,23 @@ func (c *cluster) reserveName(ctx context.Context, m kube.Move) error {
 // holdWorkload keeps a controller from creating pods. The move is past its point of no return, so it goes on if the policy or
 // the namespace is gone. The controller may then create a pod, which it deletes again after the hand-over.
 func (c *cluster) holdWorkload(ctx context.Context, m kube.Move, owner *metav1.OwnerReference) error {
-	err := c.reserve(ctx, m, reservation{OwnerUID: owner.UID, Expires: new(metav1.NewTime(time.Now().Add(workloadHold)))}, owner)
+	err := c.reserve(ctx, m, reservation{OwnerUID: owner.UID, Expires: new(metav1.NewTime(c.serverTime(ctx, m).Add(workloadHold)))}, owner)
 	if errors.Is(err, errNotEnforced) || meta.IsNoMatchError(err) || apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
 		c.log.Warn("the workload may start an extra pod during the hand-over", "move", m.ID, "error", err)
 		return nil
 	}
 	return err
+}
+
+// serverTime returns the API server's time, by which a Reservation expires. This node's clock may be minutes off.
+func (c *cluster) serverTime(ctx context.Context, m kube.Move) time.Time {
+	probe := reservationObject(m)
+	probe.SetName(m.ID + "-clock")
+	probe.Object["spec"] = map[string]any{}
+	if c.api.Create(ctx, probe, client.DryRunAll) != nil || probe.GetCreationTimestamp().Time.IsZero() { // writing the real one reports the error
+		return time.Now()
+	}
+	return probe.GetCreationTimestamp().Time
 }
 
 func (c *cluster) unreserve(ctx context.Context, m kube.Move) error {

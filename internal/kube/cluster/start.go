@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/drover-mesh/drover/internal/kube"
+	"github.com/drover-mesh/drover/internal/kube/install"
 )
 
 const (
@@ -36,7 +38,7 @@ func (c *cluster) awaitStart(ctx context.Context, m kube.Move) error {
 			return false, err
 		}
 		if waitsFor = notRunning(pod); waitsFor == "" {
-			return true, compareImages(pod, m.Pod)
+			return true, errors.Join(compareAddress(pod, m), compareImages(pod, m.Pod))
 		}
 		if time.Since(eventRead) > 5*time.Second {
 			if event, eventRead = c.lastEvent(ctx, m.ID, pod), time.Now(); event.Reason == "Pulling" {
@@ -53,6 +55,15 @@ func (c *cluster) awaitStart(ctx context.Context, m kube.Move) error {
 		why = "the last event is " + event.Reason + ": " + event.Message
 	}
 	return fmt.Errorf("container %s of pod %s did not start in time on node %s: %s", waitsFor, m.TargetName, c.self.Node, why)
+}
+
+// compareAddress finds a Pod that was set up without drover's CNI plugin. Its Services and probes would use the wrong address.
+func compareAddress(pod *corev1.Pod, m kube.Move) error {
+	if pod.Status.PodIP == m.Addr.String() {
+		return nil
+	}
+	return fmt.Errorf("the new Pod on node %s has the address %q instead of %s, because drover-cni was not last in the CNI's configuration; %s",
+		m.Target.Node, pod.Status.PodIP, m.Addr, install.KeepEntry)
 }
 
 // startFailure returns why the pod will never have all its placeholders running, or nil.

@@ -3,7 +3,14 @@ package controller
 import (
 	"context"
 	"log/slog"
+
+	"github.com/go-logr/logr"
+	ctrllog "sigs.k8s.io/controller-runtime/pkg/log"
 )
+
+// UseLogger sets the global logger of controller-runtime, which parts of it use. Call it before the first client is made: without
+// a logger, the library prints a stack trace once the process is 30 s old.
+func UseLogger(log *slog.Logger) { ctrllog.SetLogger(logr.FromSlogHandler(quiet{log.Handler()})) }
 
 // quiet lowers the libraries' informational messages to the debug level, and drops their verbose ones. They log every watch
 // that they start, and every look at the Lease.

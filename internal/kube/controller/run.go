@@ -25,7 +25,6 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/config"
 	crcontroller "sigs.k8s.io/controller-runtime/pkg/controller"
-	ctrllog "sigs.k8s.io/controller-runtime/pkg/log"
 	"sigs.k8s.io/controller-runtime/pkg/manager"
 	metrics "sigs.k8s.io/controller-runtime/pkg/metrics/server"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
@@ -62,7 +61,6 @@ type Config struct {
 // API server or the Lease starts again, and moves go on meanwhile.
 func Run(ctx context.Context, c Config, mesh kube.Mesh, log *slog.Logger) error {
 	logger := logr.FromSlogHandler(quiet{log.Handler()})
-	ctrllog.SetLogger(logger) // parts of the library use only their global logger
 	ctx = logr.NewContext(ctx, logger)
 	types := runtime.NewScheme()
 	if err := errors.Join(scheme.AddToScheme(types), v1alpha1.AddToScheme(types)); err != nil {

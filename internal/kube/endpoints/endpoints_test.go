@@ -71,6 +71,20 @@ func TestSliceFollowsThePod(t *testing.T) {
 	require.Empty(t, slices())
 }
 
+func TestPodThatIsAwayKeepsTrafficDistributionOn(t *testing.T) {
+	hints := func(distribution *string) *discoveryv1.EndpointHints {
+		s := service("web", nil)
+		s.Spec.TrafficDistribution = distribution
+		return sliceFor(s, state.Pod{Kubernetes: &state.KubernetesPod{}}, &corev1.Pod{}).Endpoints[0].Hints
+	}
+	require.Nil(t, hints(nil))
+	byZone, byNode := hints(new("PreferClose")), hints(new("PreferSameNode"))
+	require.Len(t, byZone.ForZones, 1)
+	require.Empty(t, byZone.ForNodes, "an API server before 1.34 drops them")
+	require.Len(t, byNode.ForZones, 1)
+	require.Len(t, byNode.ForNodes, 1)
+}
+
 func TestOnlyNamespacesInWhichThePodRan(t *testing.T) {
 	now := time.Now()
 	pod := state.Pod{Created: now, Kubernetes: &state.KubernetesPod{Namespace: "shop", Clusters: []string{"east", "west"}}}

@@ -63,6 +63,7 @@ func sliceFor(service *corev1.Service, pod state.Pod, manifest *corev1.Pod) *dis
 	endpoint := discoveryv1.Endpoint{
 		Addresses:  []string{pod.Addr.String()},
 		Conditions: discoveryv1.EndpointConditions{Ready: new(serving || service.Spec.PublishNotReadyAddresses), Serving: &serving, Terminating: new(false)},
+		Hints:      hintsFor(service),
 	}
 	if manifest.Spec.Hostname != "" && manifest.Spec.Subdomain == service.Name {
 		endpoint.Hostname = &manifest.Spec.Hostname
@@ -85,6 +86,21 @@ func sliceFor(service *corev1.Service, pod state.Pod, manifest *corev1.Pod) *dis
 		}
 	}
 	return slice
+}
+
+// hintsFor returns hints that match no zone and no node. kube-proxy ignores a Service's trafficDistribution unless each ready
+// endpoint has hints (topologyModeFromHints in pkg/proxy/topology.go).
+func hintsFor(service *corev1.Service) *discoveryv1.EndpointHints {
+	const elsewhere = "elsewhere.drover.dev"
+	distribution := service.Spec.TrafficDistribution
+	if distribution == nil {
+		return nil
+	}
+	hints := &discoveryv1.EndpointHints{ForZones: []discoveryv1.ForZone{{Name: elsewhere}}}
+	if *distribution == corev1.ServiceTrafficDistributionPreferSameNode {
+		hints.ForNodes = []discoveryv1.ForNode{{Name: elsewhere}}
+	}
+	return hints
 }
 
 // targetPort returns the pod's port for a port of a Service, or 0 if the pod has none of that name.

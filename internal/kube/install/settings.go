@@ -21,8 +21,9 @@ const (
 	SettingsKey = "settings.yaml"
 	// NameLabel is on every object of the chart, with the value Name.
 	NameLabel = "app.kubernetes.io/name"
-	// ComponentLabel has the value "node" on the DaemonSet's pods.
+	// ComponentLabel has the value "node" on the DaemonSet's pods, and TaskComponent on those that kubectl drover starts.
 	ComponentLabel = "app.kubernetes.io/component"
+	TaskComponent  = "task"
 )
 
 // What drover writes on a Node.
@@ -70,6 +71,13 @@ type Mesh struct {
 	PodCIDR    netip.Prefix  `json:"podCIDR"`
 	Port       uint16        `json:"port"`
 	GossipPort uint16        `json:"gossipPort"`
+	NewPorts   Ports         `json:"newPorts"`
+}
+
+// Ports are those of a new mesh. 0 stands for that of a plain host.
+type Ports struct {
+	Gossip  uint16 `json:"gossip"`
+	Overlay uint16 `json:"overlay"`
 }
 
 // Containerd says where containerd is. Empty fields have the default of the distribution.
@@ -85,6 +93,8 @@ type Containerd struct {
 type CNI struct {
 	ConfDir string `json:"confDir"`
 	BinDir  string `json:"binDir"`
+	// Allow names plugins that need no test move, whatever drover knows of them.
+	Allow []string `json:"allow"`
 }
 
 // Metrics says whether the agent serves its metrics on the node's address.

@@ -17,6 +17,8 @@ type Status struct {
 	Problem string `json:"problem,omitempty"`
 	// Refused is the ID of the token with which the node was refused, if that is the Problem.
 	Refused string `json:"refused,omitempty"`
+	// CNI names the plugins of the node's CNI, separated by spaces. Older releases don't report it.
+	CNI string `json:"cni,omitempty"`
 }
 
 // StatusOf returns the status that a pod of the DaemonSet reports. If its agent is not running, it says why.

@@ -19,6 +19,10 @@ const (
 	ServePort = 8080
 	// Dial, with an address and a host name, succeeds if the former answers with the latter.
 	Dial = "dial"
+	// Follow, with the address of a server's FollowPort, keeps asking it on one connection until that has answered a Dial. It prints
+	// a line once it has an answer, and at the end one with the longest wait for an answer.
+	Follow     = "follow"
+	FollowPort = 8081
 )
 
 // ClusterLabel is the label of a node in the mesh that names its cluster.

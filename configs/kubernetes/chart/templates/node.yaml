@@ -25,6 +25,31 @@ handler: drover
 scheduling:
   nodeSelector: {drover.dev/runtime: "true"}
 ---
+# The node that holds this Lease may restart its containerd.
+apiVersion: coordination.k8s.io/v1
+kind: Lease
+metadata:
+  name: drover-restart
+  namespace: {{ .Release.Namespace }}
+  labels: {{ include "drover.labels" . }}
+{{- /* An upgrade with --reuse-values has no default for a new value. */}}
+{{- $priority := hasKey .Values "priorityClassName" | ternary .Values.priorityClassName "system-node-critical" }}
+{{- if hasPrefix "system-" $priority }}
+---
+# A cluster can limit the system's classes to namespaces that have a quota for them.
+apiVersion: v1
+kind: ResourceQuota
+metadata:
+  name: drover-priority
+  namespace: {{ .Release.Namespace }}
+  labels: {{ include "drover.labels" . }}
+spec:
+  hard: {pods: 100k}
+  scopeSelector:
+    matchExpressions:
+      - {scopeName: PriorityClass, operator: In, values: [{{ $priority | quote }}]}
+{{- end }}
+---
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -41,7 +66,7 @@ spec:
         drover.dev/settings-checksum: {{ include "drover.settings" . | sha256sum | quote }}
     spec:
       serviceAccountName: drover
-      priorityClassName: system-node-critical
+      priorityClassName: {{ $priority | quote }}
       # The container enters the namespaces of the node's first process, and runs the agent there.
       hostPID: true
       hostNetwork: true

@@ -82,8 +82,8 @@ rules:
   - {apiGroups: [""], resources: [secrets], resourceNames: [drover-join], verbs: [get, update]}
   # An agent reports its status in an annotation of its pod.
   - {apiGroups: [""], resources: [pods], verbs: [patch]}
-  # The agents elect a leader, and renew the certificate of the eviction webhook.
-  - {apiGroups: [coordination.k8s.io], resources: [leases], resourceNames: [drover-leader], verbs: [get, update]}
+  # The agents elect a leader, take turns to restart containerd, and renew the certificate of the eviction webhook.
+  - {apiGroups: [coordination.k8s.io], resources: [leases], resourceNames: [drover-leader, drover-restart], verbs: [get, update]}
   - {apiGroups: [""], resources: [secrets], resourceNames: [drover-eviction], verbs: [get, update]}
   # The agents record the volumes that they are replacing, and the Secrets that they have made for tokens.
   - {apiGroups: [""], resources: [configmaps], verbs: [get, list, create, update, delete]}

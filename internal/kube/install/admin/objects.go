@@ -77,6 +77,7 @@ func (in *Installation) deleteRecords(ctx context.Context) error {
 		objects{"v1", "Secret", "", "drover.dev/token-of"},
 		objects{"v1", "ConfigMap", in.namespace, "drover.dev/token-of"},
 		objects{"v1", "ConfigMap", in.namespace, "drover.dev/claim-of-move"},
+		objects{"v1", "ConfigMap", in.namespace, install.ComponentLabel + "=" + install.TaskComponent},
 	)
 }
 
@@ -100,6 +101,7 @@ func (in *Installation) DeleteChart(ctx context.Context) error {
 		{"batch/v1", "Job", in.namespace, ours},
 		{"coordination.k8s.io/v1", "Lease", in.namespace, ours},
 		{"v1", "Pod", in.namespace, ours},
+		{"v1", "ResourceQuota", in.namespace, ours},
 		{"v1", "Service", in.namespace, ours},
 		{"v1", "ServiceAccount", in.namespace, ours},
 		{"v1", "Secret", in.namespace, ours},

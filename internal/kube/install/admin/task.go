@@ -37,7 +37,7 @@ func (in *Installation) taskPod(ctx context.Context, node string, args ...string
 	pod := &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: in.namespace, GenerateName: "drover-" + args[0] + "-",
-			Labels: map[string]string{install.NameLabel: install.Name, install.ComponentLabel: "task"},
+			Labels: map[string]string{install.NameLabel: install.Name, install.ComponentLabel: install.TaskComponent},
 		},
 		Spec: set.Spec.Template.Spec,
 	}
@@ -78,6 +78,10 @@ func (in *Installation) runPod(ctx context.Context, pod *corev1.Pod) ([]byte, er
 	if err := in.awaitPod(ctx, pod, corev1.PodSucceeded); err != nil {
 		return nil, err
 	}
+	return in.logOf(ctx, pod)
+}
+
+func (in *Installation) logOf(ctx context.Context, pod *corev1.Pod) ([]byte, error) {
 	return in.core.Pods(pod.Namespace).GetLogs(pod.Name, &corev1.PodLogOptions{LimitBytes: new(int64(maxLog))}).DoRaw(ctx)
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -21,6 +22,8 @@ import (
 
 // removing is the value of [install.RuntimeLabel] on the nodes that an uninstall has yet to clean.
 const removing = "removing"
+
+const controlPlaneLabel = "node-role.kubernetes.io/control-plane"
 
 // Uninstall removes drover from the nodes, and the objects that its agents have created. The chart's own objects stay; see
 // [Installation.DeleteChart]. Without force it refuses while anything depends on drover. It resumes if it is called again, and
@@ -235,7 +238,16 @@ func (in *Installation) stopAgents(ctx context.Context, down []string) error {
 func (in *Installation) cleanNodes(ctx context.Context, nodes, down []string) ([]string, error) {
 	in.Progress("removing drover from the nodes")
 	notes, errs := make([][]string, len(nodes)), make([]error, len(nodes))
+	var servers corev1.NodeList
+	if err := in.client.List(ctx, &servers, client.HasLabels{controlPlaneLabel}); err != nil {
+		return nil, err
+	}
+	var controlPlane sync.Mutex // k3s and RKE2 restart their API server with containerd
 	inParallel(len(nodes), func(i int) {
+		if slices.ContainsFunc(servers.Items, func(n corev1.Node) bool { return n.Name == nodes[i] }) {
+			controlPlane.Lock()
+			defer controlPlane.Unlock()
+		}
 		result, err := install.Notes{Notes: []string{"it is not Ready, so drover's files stay on it"}}, error(nil)
 		if !slices.Contains(down, nodes[i]) {
 			result, err = runTask[install.Notes](ctx, in, nodes[i], install.TaskRemove)

@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"github.com/drover-mesh/drover/durable"
+	"github.com/drover-mesh/drover/internal/kube/install"
 )
 
 const (
@@ -113,10 +114,25 @@ func (c CNI) Check() (string, error) {
 	case err != nil:
 		return file, err
 	case !bytes.Equal(old, chained):
-		return file, fmt.Errorf("%s is not the last plugin in %s", plugin, file)
+		return file, &install.UnfitError{Reason: fmt.Sprintf("%s is not the last plugin in %s", plugin, file), Fix: install.KeepEntry}
 	}
 	_, err = os.Stat(filepath.Join(c.BinDir, plugin))
 	return file, err
+}
+
+// Plugins returns the types of the CNI's own plugins in the active configuration.
+func (c CNI) Plugins() (types []string, err error) {
+	_, config, _, err := c.active()
+	if err != nil {
+		return nil, err
+	}
+	found, err := entries(config)
+	for _, e := range found {
+		if !e.ours {
+			types = append(types, e.program)
+		}
+	}
+	return types, err
 }
 
 // Unchain removes drover's plugin from every configuration.
@@ -150,6 +166,7 @@ func (c CNI) RemovePlugin() error { return remove(filepath.Join(c.BinDir, plugin
 // entry is an element of a configuration's "plugins", with its offsets in the text.
 type entry struct {
 	start, end int
+	program    string
 	ours       bool
 }
 
@@ -177,7 +194,7 @@ func entries(conflist []byte) ([]entry, error) {
 				return nil, fmt.Errorf("reading its plugins: %w", err)
 			}
 			end := int(d.InputOffset())
-			found = append(found, entry{start: end - len(value), end: end, ours: p.Type == plugin})
+			found = append(found, entry{start: end - len(value), end: end, program: p.Type, ours: p.Type == plugin})
 		}
 		_, _ = d.Token()
 	}

@@ -167,7 +167,21 @@ func (c *Containerd) editedFile(config []byte) string {
 }
 
 // AddHandler adds drover's handler, and restarts containerd if that was a change. If the restart fails, it undoes the change.
-func (c *Containerd) AddHandler(ctx context.Context) error {
+// It changes nothing until inTurn calls its argument.
+func (c *Containerd) AddHandler(ctx context.Context, inTurn func(change func() error) error) error {
+	config, err := readConfig(c.config)
+	if err != nil {
+		return err
+	}
+	current, err := c.inEffect(ctx, c.config)
+	if err != nil || current.has(current.defaultHandler()) && !exists(c.editedFile(config)+pendingSuffix) {
+		return err
+	}
+	return inTurn(func() error { return c.addHandler(context.WithoutCancel(ctx)) }) // a restart that is cut short could leave containerd down
+}
+
+// addHandler reads the configuration again, because the turn may have been long in coming.
+func (c *Containerd) addHandler(ctx context.Context) error {
 	config, err := readConfig(c.config)
 	if err != nil {
 		return err
@@ -177,9 +191,6 @@ func (c *Containerd) AddHandler(ctx context.Context) error {
 		return err
 	}
 	file := c.editedFile(config)
-	if current.has(current.defaultHandler()) && !exists(file+pendingSuffix) {
-		return nil
-	}
 	block, err := handlerBlock(withoutHandler(config), current.defaultHandler())
 	if err != nil {
 		return fmt.Errorf("%s: %w", c.config, err)
@@ -201,7 +212,7 @@ func (c *Containerd) AddHandler(ctx context.Context) error {
 		base = []byte(baseTemplate)
 	}
 	if err := c.apply(ctx, file, slices.Concat(base, block)); err != nil {
-		return errors.Join(err, c.RemoveHandler(context.WithoutCancel(ctx)))
+		return errors.Join(err, c.RemoveHandler(ctx))
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -69,6 +70,17 @@ func files(t *testing.T, dir string) map[string]string {
 	return found
 }
 
+func atOnce(change func() error) error { return change() }
+
+func TestOnlyARestartWaitsForItsTurn(t *testing.T) {
+	d, late := newContainerd(t, "containerd", configV3), errors.New("it is another node's turn")
+	never := func(func() error) error { return late }
+	require.ErrorIs(t, d.AddHandler(t.Context(), never), late)
+	require.Equal(t, map[string]string{"config.toml": configV3}, files(t, d.dir))
+	require.NoError(t, d.AddHandler(t.Context(), atOnce))
+	require.NoError(t, d.AddHandler(t.Context(), never))
+}
+
 func TestHandlerIsAddedOnceAndRemovedExactly(t *testing.T) {
 	for name, c := range map[string]struct {
 		config  string
@@ -88,7 +100,7 @@ func TestHandlerIsAddedOnceAndRemovedExactly(t *testing.T) {
 			d := newContainerd(t, "containerd", c.config)
 			require.Error(t, d.CheckHandler(t.Context()))
 			for range 2 {
-				require.NoError(t, d.AddHandler(t.Context()))
+				require.NoError(t, d.AddHandler(t.Context(), atOnce))
 				require.Equal(t, 1, d.restarts())
 			}
 			require.NoError(t, d.CheckHandler(t.Context()))
@@ -117,7 +129,7 @@ func TestUnusableContainerdConfigIsLeftAlone(t *testing.T) {
 		"not in {braces}":           "version = 2\n[plugins.\"io.containerd.grpc.v1.cri\"]\ncontainerd = {snapshotter = 'native'}\n",
 	} {
 		d := newContainerd(t, "containerd", config)
-		require.ErrorContains(t, d.AddHandler(t.Context()), want)
+		require.ErrorContains(t, d.AddHandler(t.Context(), atOnce), want)
 		require.Equal(t, map[string]string{"config.toml": config}, files(t, d.dir))
 		require.Zero(t, d.restarts())
 	}
@@ -126,29 +138,29 @@ func TestUnusableContainerdConfigIsLeftAlone(t *testing.T) {
 func TestFailedRestartRestoresTheConfig(t *testing.T) {
 	d := newContainerd(t, "containerd", configV2)
 	d.restart[2] = `echo >>"$0"; if grep -q drover ` + d.config + `; then echo no such handler; exit 1; fi`
-	require.ErrorContains(t, d.AddHandler(t.Context()), "no such handler")
+	require.ErrorContains(t, d.AddHandler(t.Context(), atOnce), "no such handler")
 	require.Equal(t, map[string]string{"config.toml": configV2}, files(t, d.dir))
 	require.Equal(t, 2, d.restarts())
 }
 
 func TestInterruptedRestartIsRepeated(t *testing.T) {
 	d := newContainerd(t, "containerd", configV2)
-	require.NoError(t, d.AddHandler(t.Context()))
+	require.NoError(t, d.AddHandler(t.Context(), atOnce))
 	done := files(t, d.dir)
 	require.NoError(t, os.WriteFile(d.config+pendingSuffix, nil, 0o600))
-	require.NoError(t, d.AddHandler(t.Context()))
+	require.NoError(t, d.AddHandler(t.Context(), atOnce))
 	require.Equal(t, 2, d.restarts())
 	require.Equal(t, done, files(t, d.dir))
 }
 
 func TestHandlerFollowsLaterEdits(t *testing.T) {
 	d := newContainerd(t, "containerd", configV2)
-	require.NoError(t, d.AddHandler(t.Context()))
+	require.NoError(t, d.AddHandler(t.Context(), atOnce))
 	edit := func(text string) string {
 		return strings.Replace(text, "SystemdCgroup = true", "SystemdCgroup = false", 1) + "[debug]\nlevel = 'info'\n"
 	}
 	require.NoError(t, os.WriteFile(d.config, []byte(edit(files(t, d.dir)["config.toml"])), 0))
-	require.NoError(t, d.AddHandler(t.Context()))
+	require.NoError(t, d.AddHandler(t.Context(), atOnce))
 	require.NotContains(t, files(t, d.dir)["config.toml"], "SystemdCgroup = true")
 	require.NoError(t, d.RemoveHandler(t.Context()))
 	require.Equal(t, map[string]string{"config.toml": edit(configV2)}, files(t, d.dir))
@@ -156,11 +168,11 @@ func TestHandlerFollowsLaterEdits(t *testing.T) {
 
 func TestHandlerIsRemovedWithoutItsMarkers(t *testing.T) {
 	d := newContainerd(t, "containerd", configV2)
-	require.NoError(t, d.AddHandler(t.Context()))
+	require.NoError(t, d.AddHandler(t.Context(), atOnce))
 	const later = "[debug]\nlevel = 'info'\n"
 	rewritten := strings.NewReplacer("\n"+beginMarker+"\n", "", endMarker+"\n", later).Replace(files(t, d.dir)["config.toml"])
 	require.NoError(t, os.WriteFile(d.config, []byte(rewritten), 0))
-	require.NoError(t, d.AddHandler(t.Context()))
+	require.NoError(t, d.AddHandler(t.Context(), atOnce))
 	require.Equal(t, 1, d.restarts())
 	require.NoError(t, d.RemoveHandler(t.Context()))
 	require.Equal(t, map[string]string{"config.toml": configV2 + later}, files(t, d.dir))
@@ -181,7 +193,7 @@ func TestK3sAndRKE2GetATemplate(t *testing.T) {
 			require.NoError(t, os.WriteFile(filepath.Join(d.dir, c.template), []byte(c.content), 0o600))
 		}
 		before := files(t, d.dir)
-		require.NoError(t, d.AddHandler(t.Context()))
+		require.NoError(t, d.AddHandler(t.Context(), atOnce))
 		after := files(t, d.dir)
 		require.Equal(t, c.config, after["config.toml"])
 		block, ok := strings.CutPrefix(after[c.template], base)
@@ -189,7 +201,7 @@ func TestK3sAndRKE2GetATemplate(t *testing.T) {
 
 		require.NoError(t, os.WriteFile(d.config, []byte(c.config+block), 0)) // as the distribution does at its start
 		require.NoError(t, d.CheckHandler(t.Context()))
-		require.NoError(t, d.AddHandler(t.Context()))
+		require.NoError(t, d.AddHandler(t.Context(), atOnce))
 		require.Equal(t, 1, d.restarts())
 
 		require.NoError(t, d.RemoveHandler(t.Context()))

@@ -87,8 +87,9 @@ func (m *Member) tryEnroll(ctx context.Context) (record, error) {
 	if r.description, err = m.describe(asking); err != nil {
 		return r, err
 	}
-	founder := r
-	founder.Founder, founder.Mesh = true, transport.Settings{PodCIDR: m.Settings.Mesh.PodCIDR, Backend: m.Settings.Mesh.Overlay}
+	founder, mesh := r, m.Settings.Mesh
+	founder.Founder, founder.GossipPort = true, mesh.NewPorts.Gossip
+	founder.Mesh = transport.Settings{PodCIDR: mesh.PodCIDR, Backend: mesh.Overlay, OverlayPort: mesh.NewPorts.Overlay}
 	if _, _, err := m.config(founder); err != nil { // any node checks the settings this way before it uses a token
 		return r, err
 	}
@@ -159,7 +160,10 @@ func (m *Member) join(ctx context.Context, r record, invitation install.Invitati
 		if err != nil {
 			return r, err
 		}
-		r.Mesh = admission.Settings
+		// The mesh records only its overlay's port. That tells whether a chart with these values has created it.
+		if r.Mesh = admission.Settings; r.Mesh.OverlayPort == m.Settings.Mesh.NewPorts.Overlay {
+			r.GossipPort = m.Settings.Mesh.NewPorts.Gossip
+		}
 		if err := m.save(r); err != nil {
 			return r, err
 		}

@@ -2,6 +2,7 @@
 package member
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -34,6 +35,7 @@ type Member struct {
 	APIService netip.AddrPort
 	// Dir holds the node's files. It is [install.Dir] except in tests.
 	Dir      string
+	Chainer  chainer
 	Reporter *Reporter
 	Log      *slog.Logger
 }
@@ -44,6 +46,19 @@ type record struct {
 	Name    string             `json:"name"` // in the mesh
 	Founder bool               `json:"founder,omitempty"`
 	Mesh    transport.Settings `json:"mesh"`
+	// GossipPort is the port that the mesh used when the node joined or created it. Older releases don't record it.
+	GossipPort uint16 `json:"gossipPort,omitempty"`
+}
+
+// releasedGossipPort is the default of the chart's mesh.gossipPort, and the port of meshes that older releases have created.
+const releasedGossipPort = 7946
+
+// gossipPort returns the mesh's port, unless the chart names another.
+func (m *Member) gossipPort(r record) uint16 {
+	if chosen := m.Settings.Mesh.GossipPort; chosen != releasedGossipPort {
+		return chosen
+	}
+	return cmp.Or(r.GossipPort, releasedGossipPort)
 }
 
 func (m *Member) identity() string   { return filepath.Join(m.Dir, "identity") }
@@ -120,7 +135,7 @@ var fixedFields = []string{
 func (m *Member) config(r record) (configs.Config, []byte, error) {
 	c := configs.Default()
 	c.Node, c.Identity, c.Labels = r.Name, m.identity(), map[string]string{install.ClusterLabel: r.Kubernetes.Cluster}
-	c.Address, c.Gossip = netip.AddrPortFrom(r.Addr, m.Settings.Mesh.Port), netip.AddrPortFrom(r.Addr, m.Settings.Mesh.GossipPort)
+	c.Address, c.Gossip = netip.AddrPortFrom(r.Addr, m.Settings.Mesh.Port), netip.AddrPortFrom(r.Addr, m.gossipPort(r))
 	c.Join, c.PodCIDR, c.PodCIDR6 = r.Mesh.Gossip, r.Mesh.PodCIDR, r.Mesh.PodCIDR6
 	c.Overlay.Port = r.Mesh.OverlayPort
 	if r.Mesh.Backend != "" {

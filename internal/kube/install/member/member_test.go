@@ -127,6 +127,18 @@ func TestRestartNeedsNoAPIServer(t *testing.T) {
 	require.ErrorContains(t, err, "restore cluster.name")
 }
 
+func TestAMeshKeepsItsPorts(t *testing.T) {
+	for created, want := range map[install.Ports][2]uint16{{}: {7946, 4789}, {Gossip: 7401, Overlay: 7402}: {7401, 7402}} {
+		m := newAPIServer(t).member(t, "a")
+		m.Settings.Mesh.GossipPort = releasedGossipPort
+		for _, m.Settings.Mesh.NewPorts = range []install.Ports{created, {Gossip: 9001, Overlay: 9002}} {
+			c, _, err := m.Start(t.Context())
+			require.NoError(t, err)
+			require.Equal(t, want, [2]uint16{c.Gossip.Port(), c.Overlay.Port})
+		}
+	}
+}
+
 func TestBadSettingsCreateNoMesh(t *testing.T) {
 	for want, spoil := range map[string]func(*install.Settings){
 		"overlaps the mesh's own pod network": func(s *install.Settings) { s.Mesh.PodCIDR = netip.MustParsePrefix("10.0.0.0/8") },

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"log/slog"
+	"strings"
 	"sync"
 	"time"
 
@@ -32,12 +33,12 @@ type Reporter struct {
 }
 
 type report struct {
-	meshNode, refused       string
+	meshNode, refused, cni  string
 	meshProblem, cniProblem string
 }
 
 func (r report) status() install.Status {
-	return install.Status{MeshNode: r.meshNode, Problem: cmp.Or(r.meshProblem, r.cniProblem), Refused: r.refused}
+	return install.Status{MeshNode: r.meshNode, Problem: cmp.Or(r.meshProblem, r.cniProblem), Refused: r.refused, CNI: r.cni}
 }
 
 // NewReporter returns a reporter for that pod and Node. The file will hold the node's problem, and be empty if it is ready.
@@ -65,10 +66,10 @@ func (r *Reporter) Admitted(name string) {
 // Joined reports that the agent takes part in the mesh.
 func (r *Reporter) Joined() { r.update(func(c *report) { c.meshProblem = "" }) }
 
-// Chained reports the result of adding drover's plugin to the CNI.
-func (r *Reporter) Chained(err error) {
+// Chained reports the result of adding drover's plugin to those of the CNI.
+func (r *Reporter) Chained(plugins []string, err error) {
 	r.update(func(c *report) {
-		if c.cniProblem = ""; err != nil {
+		if c.cni, c.cniProblem = strings.Join(plugins, " "), ""; err != nil {
 			c.cniProblem = err.Error()
 		}
 	})
