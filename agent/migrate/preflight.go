@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/drover-mesh/drover/agent/internal/preserve"
+	"github.com/drover-mesh/drover/agent/internal/sys/ruleset"
 	"github.com/drover-mesh/drover/agent/migrate/decide"
 	"github.com/drover-mesh/drover/state"
 )
@@ -26,6 +27,8 @@ type Facts struct {
 	Notes   []string        `json:"notes,omitempty"` // what is not kept, and most programs don't miss
 	// Uses is the state that only some nodes can keep. Older releases don't report it.
 	Uses []preserve.Use `json:"uses,omitempty"`
+	// Ruleset is the pod's own packet filter, for the target to try.
+	Ruleset ruleset.Ruleset `json:"ruleset,omitzero"`
 	// Numbered has the directories that keep their inode numbers, by name. The value is the device number to keep, or 0.
 	Numbered map[string]uint64 `json:"numbered,omitempty"`
 

@@ -3,14 +3,15 @@ package preflight
 import (
 	"errors"
 	"fmt"
-	"os"
 	"slices"
-	"strings"
 
-	"github.com/google/nftables"
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/preserve"
+	"github.com/drover-mesh/drover/agent/internal/sys/conntrack"
+	"github.com/drover-mesh/drover/agent/internal/sys/ruleset"
 )
 
 // standardDevices exist in every pod on every node. The kernel creates fallbackDevices, which are down, in every namespace once
@@ -61,31 +62,30 @@ func (sc *scanner) checkNetwork() error {
 	return sc.checkRules(first, ns)
 }
 
-// detourTable is the table that package route adds to a pod, and that a move does carry.
-const detourTable = "drover-detours"
-
 // When package route attaches a kubelet's pod, it parks the CNI plugin's device and saves its routes in a table. The target has its own.
 const parkedDevice, savedRoutes = "parked0", 8800
 
-// checkRules finds firewall rules inside the pod.
+// checkRules checks that the firewall rules inside the pod can be copied.
 func (sc *scanner) checkRules(c *container, ns netns.NsHandle) error {
-	conn, err := nftables.New(nftables.WithNetNSFd(int(ns)))
-	if err != nil {
-		return fmt.Errorf("listing the pod's packet filters: %w", err)
+	const fix = "change those rules, or filter outside the pod"
+	rules, err := ruleset.Read(int(ns))
+	switch {
+	case errors.Is(err, ruleset.ErrUnmovable):
+		sc.refuseContainer(c, fix, "the pod's packet filter has %v", err)
+		return nil
+	case err != nil:
+		return fmt.Errorf("reading the pod's packet filter: %w", err)
+	case rules.IsZero():
+		return nil
 	}
-	tables, err := conn.ListTables()
-	if err != nil && !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.EPROTONOSUPPORT) { // the kernel lacks nf_tables
-		return fmt.Errorf("listing the pod's packet filters: %w", err)
+	if _, err := conntrack.In(int(ns)); errors.Is(err, conntrack.ErrUnsupported) {
+		sc.refuseContainer(c, "install that module", "the pod's packet filter tracks connections, and %v", err)
 	}
-	if slices.ContainsFunc(tables, func(t *nftables.Table) bool { return t.Name != detourTable }) {
-		sc.refuseContainer(c, "remove them, or filter outside the pod", "the pod's network has nftables rules, which would be lost")
+	if err := rules.Try(); err != nil {
+		sc.refuseContainer(c, fix, "the pod's packet filter depends on something that can't be copied, such as an ipset or a flowtable (%v)", err)
+		return nil
 	}
-	for _, list := range []string{"ip_tables_names", "ip6_tables_names"} {
-		if names, err := os.ReadFile(fmt.Sprintf("/proc/%d/net/%s", c.Init, list)); err == nil && strings.TrimSpace(string(names)) != "" {
-			// A legacy table lasts as long as its network namespace, even without rules.
-			sc.refuseContainer(c, "filter outside the pod; then recreate it or, outside Kubernetes, move it once with --restart",
-				"the pod's network has an %stables-legacy table, whose rules would be lost", strings.TrimSuffix(list, "_tables_names"))
-		}
-	}
+	sc.report.Ruleset = rules
+	sc.relies(nil, preserve.PacketFilter)
 	return nil
 }

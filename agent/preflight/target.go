@@ -6,6 +6,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/internal/kernelstate"
 	"github.com/drover-mesh/drover/agent/internal/preserve"
+	"github.com/drover-mesh/drover/agent/internal/sys/ruleset"
 )
 
 // Target is the pod to inspect.
@@ -89,6 +90,8 @@ type Report struct {
 	// TalksToItself means that the pod has connections to itself, or may well have some when it is frozen.
 	TalksToItself bool
 	Listens       bool // the pod has a TCP listener
+	// Ruleset is the pod's own packet filter.
+	Ruleset ruleset.Ruleset
 	// MapsFiles means that a process has a mapping that can hold a lock without a descriptor.
 	MapsFiles bool
 	// Watched lists, by container, the watched files that CRIU finds only if it is given their paths.

@@ -115,7 +115,7 @@ func remnantTables() []*nftables.Table {
 
 // addRemnantTables creates these chains:
 //
-//	chain output { type filter hook output
+//	chain output { type filter hook postrouting priority srcnat + 1
 //	  oifname "lo" accept
 //	  daddr . dport . sport @flows accept
 //	  drop
@@ -130,7 +130,7 @@ func (ep *endpoint) addRemnantTables(conn *nftables.Conn, orphans []Orphan) erro
 	tables := remnantTables()
 	out, in := filter{nft.Change{Conn: conn, Table: conn.AddTable(tables[0])}}, filter{nft.Change{Conn: conn, Table: conn.AddTable(tables[1])}}
 	ep.acceptDetours(in, "eth0")
-	output := out.Chain("output", nftables.ChainTypeFilter, nftables.ChainHookOutput, nftables.ChainPriorityFilter, 0)
+	output := out.sentChain()
 	out.Rule(output, []expr.Any{&expr.Meta{Key: expr.MetaKeyOIFNAME, Register: 1}, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: nft.DeviceName("lo")}}, nft.Accept())
 	sets := newFlowSets(out.Table, nil)
 	for _, s := range sets {
@@ -145,6 +145,11 @@ func (ep *endpoint) addRemnantTables(conn *nftables.Conn, orphans []Orphan) erro
 		elements[i] = nftables.SetElement{Key: o.key(), Timeout: RemnantLife}
 	}
 	return sets.fill(conn, elements)
+}
+
+// sentChain adds a chain that sees a pod's packets after its own NAT, as a [Connection] describes them.
+func (f filter) sentChain() *nftables.Chain {
+	return f.Chain("output", nftables.ChainTypeFilter, nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource, -1)
 }
 
 func (ep *endpoint) acceptDetours(in filter, device string) {

@@ -9,6 +9,8 @@ import (
 	"github.com/vishvananda/netlink/nl"
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/sys/conntrack"
 )
 
 // More states of TCP sockets (net/tcp_states.h).
@@ -34,8 +36,14 @@ func (r *Router) Connections(uid string) (map[Connection]bool, error) {
 	}), "listing the connections of pod %s", uid)
 }
 
-// eachConnection calls f for the TCP sockets in a set of states, each with its inet_diag_msg. The caller holds op.
+// eachConnection calls f for the TCP sockets in a set of states, each with its inet_diag_msg. c is what the pod's own NAT, if any, makes
+// of the socket's addresses. The caller holds op.
 func (ep *endpoint) eachConnection(states uint32, f func(c Connection, msg []byte)) error {
+	flows, err := conntrack.In(int(ep.ns))
+	if err != nil && !errors.Is(err, conntrack.ErrUnsupported) { // preflight refuses a pod that may have NAT then
+		return err
+	}
+	nat := conntrack.TranslationOf(flows, unix.IPPROTO_TCP)
 	conn, err := nl.GetNetlinkSocketAt(ep.ns, netns.None(), unix.NETLINK_INET_DIAG)
 	if err != nil {
 		return err
@@ -53,7 +61,10 @@ func (ep *endpoint) eachConnection(states uint32, f func(c Connection, msg []byt
 				return errors.New("listing sockets: the kernel's answer is too short")
 			}
 			id := connectionID(a[diagMsgID : diagMsgID+diagIDSize])
-			f(Connection{netip.AddrPortFrom(id.peer(family), binary.BigEndian.Uint16(id[2:])), binary.BigEndian.Uint16(id[:])}, a)
+			sent := nat.Apply(conntrack.Tuple{
+				Src: netip.AddrPortFrom(id.local(family), binary.BigEndian.Uint16(id[:])), Dst: netip.AddrPortFrom(id.peer(family), binary.BigEndian.Uint16(id[2:])),
+			})
+			f(Connection{sent.Dst, sent.Src.Port()}, a)
 		}
 	}
 	return nil

@@ -22,6 +22,7 @@ const (
 	diagReqID    = 8
 	diagMsgID    = 4
 	diagIDSize   = 48
+	diagIDSource = 4
 	diagIDTarget = 20 // within the ID: the peer's address, 16 bytes
 )
 
@@ -80,12 +81,15 @@ func (ep *endpoint) disconnect() (ended int, err error) {
 // connectionID is a struct inet_diag_sockid.
 type connectionID [diagIDSize]byte
 
-func (id connectionID) peer(family uint8) netip.Addr {
-	target := id[diagIDTarget:]
+func (id connectionID) local(family uint8) netip.Addr { return id.addrAt(diagIDSource, family) }
+
+func (id connectionID) peer(family uint8) netip.Addr { return id.addrAt(diagIDTarget, family) }
+
+func (id connectionID) addrAt(offset int, family uint8) netip.Addr {
 	if family == unix.AF_INET {
-		return netip.AddrFrom4([4]byte(target[:4]))
+		return netip.AddrFrom4([4]byte(id[offset:]))
 	}
-	return netip.AddrFrom16([16]byte(target[:16])).Unmap()
+	return netip.AddrFrom16([16]byte(id[offset:])).Unmap()
 }
 
 // tcpDiag is the kernel's view of the TCP sockets of a network namespace, sock_diag(7).

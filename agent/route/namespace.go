@@ -5,29 +5,18 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime"
 
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/sys/thread"
 )
 
 // nsfsMagic is the file system type of a bound namespace (linux/magic.h).
 const nsfsMagic = 0x6e736673
 
-// inside runs f on a dedicated thread in the network namespace. /proc/sys/net shows the namespace of the thread that opens it,
-// so f may write sysctls. The thread exits when f returns.
-func inside(ns netns.NsHandle, f func() error) error {
-	done := make(chan error)
-	go func() {
-		runtime.LockOSThread() // never unlocked: the runtime then ends the thread
-		if err := netns.Set(ns); err != nil {
-			done <- fmt.Errorf("entering a network namespace: %w", err)
-			return
-		}
-		done <- f()
-	}()
-	return <-done
-}
+// inside runs f in the network namespace, where it may write sysctls.
+func inside(ns netns.NsHandle, f func() error) error { return thread.InNetwork(int(ns), f) }
 
 // makeNamespace makes a network namespace that is bound to dir/name, as `ip netns add` does.
 func makeNamespace(dir, name string) error {
@@ -49,20 +38,12 @@ func bindNamespace(path string, enter func() error) (err error) {
 			err = errors.Join(err, removeNamespace(path))
 		}
 	}()
-	done := make(chan error)
-	go func() {
-		runtime.LockOSThread()
+	return thread.Disposable(func() error {
 		if err := enter(); err != nil {
-			done <- err
-			return
+			return err
 		}
-		if err := unix.Mount("/proc/thread-self/ns/net", path, "none", unix.MS_BIND, ""); err != nil {
-			done <- fmt.Errorf("binding a network namespace to %s: %w", path, err)
-			return
-		}
-		done <- nil
-	}()
-	return <-done
+		return wrap(unix.Mount("/proc/thread-self/ns/net", path, "none", unix.MS_BIND, ""), "binding a network namespace to %s", path)
+	})
 }
 
 // shareDir makes dir a shared mount, as `ip netns` does, so that a namespace that is removed here goes away in every

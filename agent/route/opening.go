@@ -36,7 +36,7 @@ func (r *Router) Opening(uid string) (all []Connection, err error) {
 
 // MuteSYNs drops the SYNs that a pod sends for these connections, until UnmuteSYNs:
 //
-//	chain output { type filter hook output
+//	chain output { type filter hook postrouting priority srcnat + 1
 //	  tcp flags & (fin|syn|rst|ack) == syn daddr . dport . sport @flows drop
 //	}
 func (r *Router) MuteSYNs(uid string, all []Connection) error {
@@ -50,7 +50,7 @@ func (r *Router) MuteSYNs(uid string, all []Connection) error {
 	}
 	add := func(conn *nftables.Conn) error {
 		f := filter{nft.Change{Conn: conn, Table: conn.AddTable(openingTable())}}
-		output := f.Chain("output", nftables.ChainTypeFilter, nftables.ChainHookOutput, nftables.ChainPriorityFilter, 0)
+		output := f.sentChain()
 		sets := newFlowSets(f.Table, nil)
 		for _, s := range sets {
 			if err := conn.AddSet(s.Set, nil); err != nil {

@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// Connection identifies a TCP connection of a pod, which has one address in each family.
+// Connection identifies a TCP connection of a pod, which has one address in each family. It has the ports that the peer sees.
 type Connection struct {
 	Peer netip.AddrPort `json:"peer"`
 	Port uint16         `json:"port"` // the pod's

@@ -111,17 +111,12 @@ func TestAPodMovesAfterTheRestartThatItsFindingsRecommend(t *testing.T) {
 	s := m.script(t, "ams", []byte(`{apiVersion: v1, kind: Pod, metadata: {name: leftovers}, spec: {
 		terminationGracePeriodSeconds: 0, volumes: [{name: disk, emptyDir: {}}],
 		containers: [{name: main, image: python, command: [python3, -B, /scripts/leftovers.py], volumeMounts: [{name: disk, mountPath: /disk}],
-			securityContext: {capabilities: {add: [SYS_ADMIN, NET_ADMIN, NET_RAW]}, seccompProfile: {type: Unconfined}}}]}}`))
+			securityContext: {capabilities: {add: [SYS_ADMIN]}, seccompProfile: {type: Unconfined}}}]}}`))
 	s.assertFindings()
 	m.do(t, "ams", "pod", "stop", s.pod.Name)
 	m.do(t, "ams", "pod", "start", s.pod.Name)
 	s.await("START 2\n")
-	left := m.preflight(t, "ams", s.pod.Name, "fra").Refusals
-	require.Len(t, left, 1)
-	require.Contains(t, left[0].Reason, "iptables-legacy", "a stopped pod keeps its network namespace")
-	m.do(t, "ams", "migrate", s.pod.Name, "--to", "fra", "--restart")
-	s.await("START 3\n")
-	require.Empty(t, s.move("ams", api.MoveOptions{}).Warnings)
+	require.Empty(t, s.move("fra", api.MoveOptions{}).Warnings)
 	s.finish()
 }
 

@@ -51,18 +51,24 @@ func (m *mesh) script(t *testing.T, site string, manifest []byte) *script {
 // loadPython gives all sites the image "python", once.
 func (m *mesh) loadPython(t *testing.T) {
 	t.Helper()
+	m.loadWithScripts(t, "python", "python3")
+}
+
+// loadWithScripts gives all sites an image of these packages, once.
+func (m *mesh) loadWithScripts(t *testing.T, name string, packages ...string) {
+	t.Helper()
 	var loading errgroup.Group
 	for site, client := range m.clients {
-		if _, err := client.InspectImage(t.Context(), "python", site); err == nil {
+		if _, err := client.InspectImage(t.Context(), name, site); err == nil {
 			continue
 		}
-		base, err := workload.Image(t.Context(), func(line string) { t.Log(line) }, "python3")
+		base, err := workload.Image(t.Context(), func(line string) { t.Log(line) }, packages...)
 		require.NoError(t, err)
 		loading.Go(func() error {
 			r, w := io.Pipe()
 			defer r.Close()
 			go func() { w.CloseWithError(writeWithScripts(w, base)) }()
-			_, err := client.LoadImage(t.Context(), api.LoadImage{Name: "python", Node: site}, r)
+			_, err := client.LoadImage(t.Context(), api.LoadImage{Name: name, Node: site}, r)
 			return err
 		})
 	}

@@ -27,13 +27,14 @@ type wired struct {
 	clients map[string]func() testapp.Result
 }
 
-func newWired(e *env) *wired {
+// newWired starts the pod, with further fields of its spec.
+func newWired(e *env, fields ...string) *wired {
 	const manifest = `
 ---
 {apiVersion: v1, kind: Pod, metadata: {name: %[1]s, labels: {app: %[1]s}}, spec: {nodeName: %[2]s, %[3]s containers: [{name: app, image: $IMAGE}]}}
 ---
 {apiVersion: v1, kind: Service, metadata: {name: %[1]s}, spec: {type: NodePort, selector: {app: %[1]s}, ports: [{port: 7000}]}}`
-	e.apply(east, fmt.Sprintf(manifest, "web", "ams", "runtimeClassName: drover,")+fmt.Sprintf(manifest, "ams", "ams", "")+fmt.Sprintf(manifest, "nyc", "nyc", "")+`
+	e.apply(east, fmt.Sprintf(manifest, "web", "ams", strings.Join(append(fields, "runtimeClassName: drover,"), ", "))+fmt.Sprintf(manifest, "ams", "ams", "")+fmt.Sprintf(manifest, "nyc", "nyc", "")+`
 ---
 {apiVersion: v1, kind: Service, metadata: {name: local}, spec: {type: NodePort, externalTrafficPolicy: Local, selector: {app: web}, ports: [{port: 7000}]}}`)
 	e.apply(west, fmt.Sprintf(manifest, "fra", "fra", ""))

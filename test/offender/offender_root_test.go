@@ -104,7 +104,7 @@ func offenders() []offender {
 		{name: "seccomp supervisor", reason: "seccomp user notification", criu: "seccomp notify"},
 
 		{name: "network device", role: "idle", after: addsDevice, reason: "the device extra0 (veth)", nobody: true, more: 1, criu: lost},
-		{name: "packet filter", role: "idle", after: addsRules, reason: "has nftables rules", nobody: true, criu: lost},
+		{name: "packet filter", role: "idle", after: addsRules, reason: "a device's index", nobody: true, criu: lost},
 	}
 }
 

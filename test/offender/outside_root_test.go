@@ -14,9 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/google/nftables"
 	"github.com/stretchr/testify/require"
-	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/test/isolation"
@@ -131,13 +129,7 @@ func addsDevice(t *testing.T, c *container) {
 }
 
 func addsRules(t *testing.T, c *container) {
-	ns, err := netns.GetFromName(c.pod.netns)
-	require.NoError(t, err)
-	defer ns.Close()
-	conn, err := nftables.New(nftables.WithNetNSFd(int(ns)))
-	require.NoError(t, err)
-	conn.AddTable(&nftables.Table{Name: "extra", Family: nftables.TableFamilyINet})
-	require.NoError(t, conn.Flush())
+	shell(t, "ip netns exec %s nft 'table inet extra { chain in { iif 7 drop; }; }'", c.pod.netns)
 }
 
 // hasForked waits until the container's first process has a child: the thread that makes it can't tell.

@@ -29,7 +29,7 @@ func requireRemedy(t *testing.T, c *container, remedy string) {
 		shell(t, "nsenter --mount --target %d mount --no-mtab --make-private /mnt", c.init)
 	case strings.HasPrefix(remedy, "remove it,"):
 		shell(t, "ip -n %s link delete extra0", c.pod.netns)
-	case strings.HasPrefix(remedy, "remove them,"):
+	case strings.HasPrefix(remedy, "change those rules,"):
 		shell(t, "ip netns exec %s nft delete table inet extra", c.pod.netns)
 	case remedy == "use another kind of queue":
 		shell(t, "nsenter --ipc --target %d unshare --mount sh -c 'mount -t mqueue none %[2]s; rm %[2]s/queue'", c.init, t.TempDir())

@@ -51,9 +51,9 @@ var importRules = []importRule{
 	{dir: "configs", module: []string{"state$"}, thirdParty: []string{"sigs.k8s.io/yaml"}},
 	{dir: "agent/migrate/converge"},
 	{dir: "agent/migrate/decide", module: []string{"state$"}},
-	{dir: "agent/migrate", kube: true, module: []string{"agent/internal/preserve$", "durable", "state$"}},
+	{dir: "agent/migrate", kube: true, module: []string{"agent/internal/preserve$", "agent/internal/sys/ruleset$", "durable", "state$"}},
 	{dir: "agent/internal", kube: true, module: []string{"agent/", "configs", "durable", "internal/backup", "internal/manifest$", "internal/support", "state", "transport", "volumes"}, thirdParty: anything}, // see checkFolders
-	{dir: "agent/*", module: []string{"agent/internal/sys/cgroup$", "agent/internal/sys/conntrack$", "agent/internal/sys/detached$", "agent/internal/kernelstate$", "agent/internal/sys/nft$", "agent/internal/sys/pagetable$", "agent/internal/podconfig$", "agent/internal/preserve$", "agent/internal/podconfig/staleness$", "agent/internal/sys/waits$", "durable", "internal/manifest/schema", "state$"}, thirdParty: anything},
+	{dir: "agent/*", module: []string{"agent/internal/sys/cgroup$", "agent/internal/sys/conntrack$", "agent/internal/sys/detached$", "agent/internal/kernelstate$", "agent/internal/sys/nft$", "agent/internal/sys/pagetable$", "agent/internal/sys/ruleset$", "agent/internal/sys/thread$", "agent/internal/podconfig$", "agent/internal/preserve$", "agent/internal/podconfig/staleness$", "agent/internal/sys/waits$", "durable", "internal/manifest/schema", "state$"}, thirdParty: anything},
 	{dir: "agent", only: true, kube: true, module: []string{"agent", "configs", "durable", "internal/support", "state", "transport", "volumes"}, thirdParty: anything},
 	{dir: "cmd/internal/credential", module: []string{"agent/api", "transport$"}, thirdParty: []string{"go.yaml.in/yaml/v3"}},
 	{dir: "cmd/internal", kube: true, module: []string{"agent/api"}, thirdParty: anything},

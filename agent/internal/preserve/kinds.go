@@ -12,6 +12,7 @@ const (
 	MappedLocks        Kind = "mapped-lock"
 	NamedPipes         Kind = "named-pipes"
 	OpenPorts          Kind = "open-ports"
+	PacketFilter       Kind = "packet-filter"
 	PassedStartupProbe Kind = "passed-startup-probe"
 	ProcFiles          Kind = "proc-files"
 	ProcessSettings    Kind = "process-settings"
@@ -59,6 +60,7 @@ func rules() []rule {
 		{kind: MappedLocks, patch: "mapped-locks", harms: true, what: "a lock on a mapped file", effect: "it is lost, so another process can corrupt the file"},
 		{kind: NamedPipes, patch: "named-pipes", what: "a named pipe", effect: "without a writer, it reports a hang-up"},
 		{kind: OpenPorts, what: "a ping socket, or a port below 1024 without NET_BIND_SERVICE", effect: "it can't open another", target: true},
+		{kind: PacketFilter, patch: "socket-users", what: "nftables or iptables rules", effect: "they would be lost", refuse: true},
 		{kind: PassedStartupProbe, what: "a startup probe that has passed", effect: "it runs again, and may restart the container", target: true},
 		{kind: ProcFiles, patch: "proc-files", what: "a thread's file in /proc open", effect: "it gets the file of the whole process"},
 		{

@@ -83,6 +83,9 @@ func (ck *Checker) Check(ctx context.Context, p migrate.Plan, f migrate.Facts) (
 		return out.offer, err
 	}
 	out.firewall(p.Pod.Addrs())
+	if err := f.Ruleset.Try(); err != nil {
+		out.refuse("install the netfilter modules that the source has", "its kernel refuses the rules in the pod's network: %v", err)
+	}
 	// A standby or a restore is not refused for these, because the pod's state is at stake there.
 	if moves := p.Source != p.Target && p.ID != node.CaptureID(p.Pod.UID); moves {
 		if err := errors.Join(out.profiles(f, confine.Profiles), ck.checkReachable(ctx, out, p, f)); err != nil {

@@ -74,7 +74,7 @@ func (s *Source) facts(ctx context.Context, p state.Pod, options preflight.Targe
 		Processes: found.Processes, Descriptors: found.Descriptors, MemoryBytes: found.Memory + detached, HugeBytes: found.Huge,
 		ImageBytes: found.Images, SpaceBytes: found.Space,
 		ReservedBytes: found.Reserved, LargestBytes: found.Reservation, SharedHugeBytes: found.SharedHuge, HugePool: found.HugePool,
-		MaxPID: found.MaxPID, MaxMappings: found.MaxMappings, Watches: found.Watches, IPv6: found.IPv6, Layers: map[state.Digest]int64{},
+		MaxPID: found.MaxPID, MaxMappings: found.MaxMappings, Watches: found.Watches, IPv6: found.IPv6, Ruleset: found.Ruleset, Layers: map[state.Digest]int64{},
 	}
 	features, err := s.Node.Features(ctx)
 	if err != nil {

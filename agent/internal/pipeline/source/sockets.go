@@ -10,9 +10,10 @@ import (
 	"github.com/drover-mesh/drover/agent/preflight"
 )
 
-// dumpSockets prepares to dump the connections within a pod, and its accept queues. It returns nil if the pod has no sign of any.
+// dumpSockets prepares to dump the connections within a pod, its accept queues and its packet filter. It returns nil if the pod has no sign of any.
 func (s *Source) dumpSockets(p migrate.Plan, kinds preserve.Set, layout driver.Layout, found preflight.Report, images string) (*sockets.Dump, error) {
-	if !found.TalksToItself && !(found.Listens && kinds.Has(preserve.AcceptQueues)) {
+	filtered := !found.Ruleset.IsZero()
+	if !found.TalksToItself && !filtered && !(found.Listens && kinds.Has(preserve.AcceptQueues)) {
 		return nil, nil
 	}
 	if p.Source == p.Target { // a checkpoint or a standby
@@ -22,7 +23,7 @@ func (s *Source) dumpSockets(p migrate.Plan, kinds preserve.Set, layout driver.L
 			}
 		}
 	}
-	d := &sockets.Dump{Pod: sockets.Pod{NetNS: layout.NetNS}, Dir: s.Node.MoveDir(p.ID), Unix: kinds.Has(preserve.SidecarSockets)}
+	d := &sockets.Dump{Pod: sockets.Pod{NetNS: layout.NetNS}, Dir: s.Node.MoveDir(p.ID), Unix: kinds.Has(preserve.SidecarSockets), Filtered: filtered}
 	d.DropOutside = p.Source == p.Target && !p.Pod.CommitsOutput() // a restore would end them
 	d.KeepOutside = !d.DropOutside && kinds.Has(preserve.AcceptQueues)
 	for _, c := range layout.Containers {

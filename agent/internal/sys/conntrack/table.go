@@ -93,9 +93,17 @@ func (t Table) All() ([]Flow, error) {
 // of its hash table, which takes milliseconds.
 func isSmall() bool {
 	const few = 1000
-	text, _ := os.ReadFile("/proc/sys/net/netfilter/nf_conntrack_count") // a wrong guess only costs time
-	count, err := strconv.Atoi(strings.TrimSpace(string(text)))
-	return err == nil && count <= few
+	n, err := count() // a wrong guess only costs time
+	return err == nil && n <= few
+}
+
+// count returns the number of entries in the calling thread's network namespace.
+func count() (int, error) {
+	text, err := os.ReadFile("/proc/sys/net/netfilter/nf_conntrack_count")
+	if err != nil {
+		return 0, err
+	}
+	return strconv.Atoi(strings.TrimSpace(string(text)))
 }
 
 // sentBy keeps the flows in which one of addrs sends.

@@ -22,7 +22,12 @@ const (
 	refillTimeout = 5 * time.Second
 	// segmentSize fits the loopback device, and wastes little of a socket's buffer.
 	segmentSize = 60 << 10
+	dataMark    = assignMark + 1
 )
+
+// RefillMarks returns the marks of the packets of Refill. They must not be tracked: NAT would take a tracked one from its new socket
+// (nf_nat_ipv4_local_in).
+func RefillMarks() []uint32 { return []uint32{assignMark, dataMark} }
 
 // Outside is a TCP connection from another host that waits to be accepted. Checkpoints store it.
 type Outside struct {
@@ -120,7 +125,7 @@ func advance(all []Outside, received map[[2]netip.AddrPort]uint32) (done bool, e
 // sendFrom sends the data after an offset, and then the FIN, if any.
 func (o Outside) sendFrom(offset int) error {
 	for part := range slices.Chunk(o.Data[offset:], segmentSize) {
-		if err := o.send(inet.Segment{Sequence: uint32(offset), Flags: inet.PSH, Options: o.timestamps(0), Data: part}, 0); err != nil {
+		if err := o.send(inet.Segment{Sequence: uint32(offset), Flags: inet.PSH, Options: o.timestamps(0), Data: part}, dataMark); err != nil {
 			return err
 		}
 		offset += len(part)
@@ -128,7 +133,7 @@ func (o Outside) sendFrom(offset int) error {
 	if !o.Shutdown {
 		return nil
 	}
-	return o.send(inet.Segment{Sequence: uint32(offset), Flags: inet.FIN, Options: o.timestamps(0)}, 0)
+	return o.send(inet.Segment{Sequence: uint32(offset), Flags: inet.FIN, Options: o.timestamps(0)}, dataMark)
 }
 
 // send sends a segment as if from the client. Its sequence number counts from the first byte of data.

@@ -1,6 +1,6 @@
 // Package sockets moves the connections that stay inside a pod, as far as the CRIU of one container can't: unix sockets between
-// containers, and TCP over loopback. It moves all connections that wait to be accepted. It also restarts connections that lost a segment just
-// before the dump. DESIGN.md explains how.
+// containers, and TCP over loopback. It moves all connections that wait to be accepted, and the pod's own packet filter. It also restarts
+// connections that lost a segment just before the dump. DESIGN.md explains how.
 package sockets
 
 // Pod says where a pod is that is being dumped or restored.

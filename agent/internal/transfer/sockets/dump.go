@@ -27,18 +27,21 @@ type Dump struct {
 	Backlog *backlog.Reader
 	// KeepOutside saves those that come from other hosts, and DropOutside leaves them out. With neither, they fail the dump.
 	KeepOutside, DropOutside bool
+	// Filtered means that the pod has a packet filter of its own.
+	Filtered bool
 
 	tcp    tcpSockets
+	filter filter
 	locked bool
 }
 
 // Lock stops the pod's TCP connections to itself, so that both ends are dumped in the same state. The pod must be frozen, and no
 // socket dumped yet. Whatever it returns, call Unlock afterwards.
-func (d *Dump) Lock(ctx context.Context) (err error) {
+func (d *Dump) Lock(ctx context.Context) error {
 	if d == nil {
 		return nil
 	}
-	if d.tcp, err = d.listTCP(); err != nil {
+	if err := errors.Join(d.readFilter(), d.list()); err != nil {
 		return err
 	}
 	for _, s := range d.tcp.connections {
@@ -87,7 +90,7 @@ const receiveTimeout = 3 * time.Second
 func (d *Dump) receiveFromClosed(ctx context.Context) error {
 	var inodes []uint32
 	for _, s := range d.tcp.connections {
-		peer, internal := d.tcp.connections[s.reversed()]
+		peer, internal := d.tcp.connections[d.tcp.otherEnd(s)]
 		if internal && s.inode != 0 && peer.inode == 0 && peer.unsent > 0 && (s.state == stateEstablished || s.sentFIN()) {
 			inodes = append(inodes, s.inode)
 		}
@@ -127,7 +130,12 @@ func (d *Dump) Save() error {
 	if d == nil {
 		return nil
 	}
-	r := record{Loopback: d.locked}
+	if d.locked || d.Filtered { // segments were still delivered after the first list
+		if err := d.list(); err != nil {
+			return err
+		}
+	}
+	r := record{Loopback: d.locked, Filter: d.filter}
 	if d.Unix {
 		if err := d.saveUnix(&r); err != nil {
 			return err
@@ -192,11 +200,6 @@ func (d *Dump) eachQueue(inodes []uint32, read func(int) ([]backlog.Connection, 
 }
 
 func (d *Dump) saveTCP(r *record) (err error) {
-	if d.locked { // segments were still delivered after the first list
-		if d.tcp, err = d.listTCP(); err != nil {
-			return err
-		}
-	}
 	var inodes []uint32
 	for _, l := range d.tcp.listeners {
 		if l.unread > 0 {
@@ -227,7 +230,7 @@ func (d *Dump) saveTCP(r *record) (err error) {
 	// With a full queue or TCP_DEFER_ACCEPT, the server's end is not complete although the client's is.
 	var outside []backlog.Request
 	for _, s := range d.tcp.connections {
-		switch client := d.tcp.connections[s.reversed()]; {
+		switch client := d.tcp.connections[d.tcp.otherEnd(s)]; {
 		case err != nil || s.state != stateSynReceived || s.inode != 0:
 		case client.state == stateEstablished || client.sentFIN():
 			err = add(s, nil)
@@ -247,7 +250,7 @@ func (d *Dump) saveTCP(r *record) (err error) {
 
 // waiting describes a connection that was not accepted yet. received is nil if the server's end can't receive yet.
 func (d *Dump) waiting(server tcpSocket, received *backlog.Connection) (tcpWaiting, error) {
-	client := d.tcp.connections[server.reversed()]
+	client := d.tcp.connections[d.tcp.otherEnd(server)]
 	w := tcpWaiting{Client: server.remote, Server: server.local, Shutdown: server.state == stateCloseWait || client.sentFIN()}
 	if !d.tcp.internal(server) {
 		return w, fmt.Errorf("a connection from %s waits to be accepted on port %d; try again", server.remote, server.local.Port())

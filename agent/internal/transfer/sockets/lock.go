@@ -27,7 +27,7 @@ const (
 // TCP takes a drop at the device's egress hook, which Linux has since 5.16, for local congestion. That spares a keepalive probe
 // from counting as unanswered (tcp_keepalive_timer). But a window probe counts in any case, and after local congestion it is
 // repeated without a back-off, which ends its connection in 8 s (tcp_send_probe0). So the ends that are sending, which get window
-// probes and no keepalive, are dropped at the output hook.
+// probes and no keepalive, are dropped at the postrouting hook.
 func lockLoopback(netNS string, sending []endpoints) error {
 	err := lockAt(netNS, egressChain(), nil)
 	if err != nil {
@@ -51,7 +51,7 @@ func egressChain() *nftables.Chain {
 func outputChain() *nftables.Chain {
 	return &nftables.Chain{
 		Name: "output", Table: &nftables.Table{Name: lockTable, Family: nftables.TableFamilyINet}, Type: nftables.ChainTypeFilter,
-		Hooknum: nftables.ChainHookOutput, Priority: nftables.ChainPriorityRaw,
+		Hooknum: nftables.ChainHookPostrouting, Priority: nftables.ChainPriorityRaw, // after a redirect has chosen lo
 	}
 }
 

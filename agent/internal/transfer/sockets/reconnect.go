@@ -25,6 +25,12 @@ func (r *Restore) reconnect() error {
 	if err != nil {
 		return err
 	}
+	tcp.nat = r.record.Filter.nat()
+	waiting := slices.Clone(r.record.TCPWaiting)
+	for i, w := range waiting { // from now on as their clients know them
+		client := tcp.otherEnd(tcpSocket{endpoints: endpoints{w.Server, w.Client}})
+		waiting[i].Client, waiting[i].Server = client.local, client.remote
+	}
 	listeners := slices.DeleteFunc(tcp.listeners, func(l tcpSocket) bool {
 		return !slices.ContainsFunc(r.record.TCPWaiting, func(w tcpWaiting) bool { return w.Server.Port() == l.local.Port() }) &&
 			!slices.ContainsFunc(r.record.Outside, func(o backlog.Outside) bool { return o.Server.Port() == l.local.Port() })
@@ -34,7 +40,7 @@ func (r *Restore) reconnect() error {
 		inodes = append(inodes, l.inode)
 	}
 	clientOf := func(w tcpWaiting) uint32 { return tcp.connections[endpoints{w.Client, w.Server}].inode }
-	for _, w := range r.record.TCPWaiting {
+	for _, w := range waiting {
 		if inode := clientOf(w); inode != 0 {
 			inodes = append(inodes, inode)
 		}
@@ -47,7 +53,7 @@ func (r *Restore) reconnect() error {
 	if len(fds) != len(inodes) {
 		return errors.New("no process has one of their sockets open")
 	}
-	for _, w := range r.record.TCPWaiting { // before the unlock, or the listener would reset them
+	for _, w := range waiting { // before the unlock, or the listener would reset them
 		if fd, open := fds[clientOf(w)]; open {
 			err = errors.Join(err, disconnect(fd))
 		}
@@ -65,7 +71,7 @@ func (r *Restore) reconnect() error {
 		return err
 	}
 	err = inNetwork(r.pod.NetNS, func(*thread) (err error) {
-		for _, w := range r.record.TCPWaiting {
+		for _, w := range waiting {
 			if fd, open := fds[clientOf(w)]; open {
 				err = w.replay(fd)
 			} else {

@@ -13,7 +13,8 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/transfer/backlog"
 )
 
-// recordImage holds a record. It is among the images of the first container, and exists only if the pod talks to itself or listens.
+// recordImage holds a record. It is among the images of the first container, and exists only if the pod talks to itself, listens
+// or has a packet filter.
 const recordImage = "sockets.json"
 
 // maxRecordSize limits that image, in bytes.
@@ -41,6 +42,7 @@ type record struct {
 	UnixWaiting map[uint32][]unixWaiting `json:"unix_waiting,omitempty"`
 	TCPWaiting  []tcpWaiting             `json:"tcp_waiting,omitempty"`
 	Outside     []backlog.Outside        `json:"outside,omitempty"`
+	Filter      filter                   `json:"filter,omitzero"`
 }
 
 // unixWaiting is a unix connection that was not accepted yet.

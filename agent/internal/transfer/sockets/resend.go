@@ -30,6 +30,11 @@ func Resend(p Pod) error {
 	if err != nil {
 		return err
 	}
+	saved, _, err := p.readRecord()
+	if err != nil {
+		return err
+	}
+	tcp.nat = saved.Filter.nat()
 	waiting := maps.Clone(tcp.connections)
 	maps.DeleteFunc(waiting, func(_ endpoints, s tcpSocket) bool { return s.unsent == 0 || tcp.internal(s) })
 	if len(waiting) == 0 {

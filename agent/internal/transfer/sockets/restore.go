@@ -25,9 +25,12 @@ func Prepare(ctx context.Context, p Pod, patched bool, queues *backlog.Reader) (
 	if len(saved.Outside) > 0 && queues.CheckRefill() != nil { // a move was refused; a failover is worth more than these connections
 		r.record.Outside = nil
 	}
+	if err == nil {
+		err = saved.Filter.loadFlows(p.NetNS)
+	}
 	if err == nil && saved.Loopback { // or the end that is restored first would get a reset
 		var sending []endpoints
-		if sending, err = p.sendingAtDump(); err == nil {
+		if sending, err = p.sendingAtDump(saved.Filter.nat()); err == nil {
 			err = lockLoopback(p.NetNS, sending)
 		}
 	}
@@ -60,9 +63,11 @@ func (r *Restore) Finish(ctx context.Context) error {
 			return fmt.Errorf("restoring the TCP connections that wait to be accepted: %w", err)
 		}
 	case r.record.Loopback:
-		return unlockLoopback(r.pod.NetNS)
+		if err := unlockLoopback(r.pod.NetNS); err != nil {
+			return err
+		}
 	}
-	return nil
+	return r.record.Filter.loadRules(r.pod.NetNS)
 }
 
 // Close leaves the pod's sockets to the pod alone. It is idempotent, and r may be nil.

@@ -1,20 +1,24 @@
 package sockets
 
-import "errors"
+import (
+	"errors"
 
-// sending returns the ends of the connections within the pod that have unsent or unacknowledged data.
+	"github.com/drover-mesh/drover/agent/internal/sys/conntrack"
+)
+
+// sending returns the ends of the connections within the pod that have unsent or unacknowledged data, each with its peer's own address.
 func (all tcpSockets) sending() (ends []endpoints) {
 	for _, s := range all.connections {
 		if s.unsent > 0 && all.internal(s) {
-			ends = append(ends, s.endpoints)
+			ends = append(ends, endpoints{s.local, all.otherEnd(s).local})
 		}
 	}
 	return ends
 }
 
 // sendingAtDump is [tcpSockets.sending] for a pod that is still in its images.
-func (p Pod) sendingAtDump() (_ []endpoints, err error) {
-	all, images := tcpSockets{connections: map[endpoints]tcpSocket{}}, map[endpoints]string{}
+func (p Pod) sendingAtDump(nat conntrack.Translation) (_ []endpoints, err error) {
+	all, images := tcpSockets{connections: map[endpoints]tcpSocket{}, nat: nat}, map[endpoints]string{}
 	for _, c := range p.Containers {
 		err = errors.Join(err, readImage(c.Images, "files.img", func(image []byte) error {
 			inodes, err := parseConnections(image, stateEstablished, stateCloseWait, stateFinWait1, stateFinWait2, stateLastAck, stateClosing)

@@ -45,10 +45,10 @@ func TestTheImagesSayWhichEndsWithinThePodAreSending(t *testing.T) {
 	busy, closing := ends("127.0.0.1:4000", "127.0.0.1:80"), ends("10.88.0.5:4001", "10.88.0.5:80")
 	sending, err := Pod{Containers: []Container{
 		dumpedConnection(t, busy, stateEstablished, "request"),
-		dumpedConnection(t, busy.reversed(), stateEstablished, ""),
+		dumpedConnection(t, endpoints{busy.remote, busy.local}, stateEstablished, ""),
 		dumpedConnection(t, closing, stateFinWait1, "the rest"),
 		dumpedConnection(t, ends("10.88.0.5:80", "10.88.0.6:4002"), stateEstablished, "for another pod"),
-	}}.sendingAtDump()
+	}}.sendingAtDump(nil)
 	require.NoError(t, err)
 	require.ElementsMatch(t, []endpoints{busy, closing}, sending)
 }

@@ -9,6 +9,8 @@ import (
 	"github.com/vishvananda/netlink/nl"
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/sys/conntrack"
 )
 
 // States of a TCP socket (include/net/tcp_states.h in the kernel). Unix sockets use them too.
@@ -36,8 +38,6 @@ type tcpSocket struct {
 // endpoints identify one end of a connection.
 type endpoints struct{ local, remote netip.AddrPort }
 
-func (e endpoints) reversed() endpoints { return endpoints{e.remote, e.local} }
-
 // sentFIN reports whether the socket was shut down for writing before its peer was.
 func (s tcpSocket) sentFIN() bool { return s.state == stateFinWait1 || s.state == stateFinWait2 }
 
@@ -45,12 +45,20 @@ func (s tcpSocket) sentFIN() bool { return s.state == stateFinWait1 || s.state =
 type tcpSockets struct {
 	listeners   []tcpSocket
 	connections map[endpoints]tcpSocket
+	nat         conntrack.Translation // of the pod's own packet filter
+}
+
+// otherEnd returns how the peer of a socket knows their connection.
+func (all tcpSockets) otherEnd(s tcpSocket) endpoints {
+	received := all.nat.Apply(conntrack.Tuple{Src: s.local, Dst: s.remote})
+	return endpoints{received.Dst, received.Src}
 }
 
 // internal reports whether a connection stays inside the pod.
 func (all tcpSockets) internal(s tcpSocket) bool {
-	_, hasPeer := all.connections[s.reversed()]
-	return hasPeer || s.remote.Addr().IsLoopback() || s.remote.Addr() == s.local.Addr()
+	peer := all.otherEnd(s)
+	_, hasPeer := all.connections[peer]
+	return hasPeer || peer.local.Addr().IsLoopback() || s.local.Addr().IsLoopback() || peer.local.Addr() == s.local.Addr()
 }
 
 // listTCP lists the pod's TCP sockets with sock_diag(7), except those in TIME_WAIT, which can be very many.

@@ -2,14 +2,13 @@
 
 import ctypes
 import os
-import socket
 import struct
 from pathlib import Path
 
 import harness
 from probe_linux import call
 
-IN_MODIFY, IPT_SO_GET_INFO = 2, 64
+IN_MODIFY = 2
 
 
 def trace_once() -> None:
@@ -28,10 +27,6 @@ def trace_once() -> None:
 def create_obstacles() -> None:
     trace_once()
     print("EXPECT uprobes.*stop the tracer, and then restart the container")
-    with socket.socket(type=socket.SOCK_RAW, proto=socket.IPPROTO_RAW) as s:  # as iptables-legacy --list does
-        info = ctypes.create_string_buffer(b"filter", 84)
-        call("getsockopt", s.fileno(), socket.IPPROTO_IP, IPT_SO_GET_INFO, info, ctypes.byref(ctypes.c_int(len(info))))
-    print("EXPECT iptables-legacy.*move it once with --restart")
     os.posix_fallocate(os.open("/tmp/rotated", os.O_CREAT | os.O_RDWR), 0, 1100 << 20)
     call("inotify_add_watch", call("inotify_init"), b"/tmp/rotated", IN_MODIFY)
     os.remove("/tmp/rotated")
