@@ -63,7 +63,7 @@ func (a *agent) build(ctx context.Context, tasks *task.Group) (err error) {
 	f.Failover = failover.New(env, a.stores, f.Mesh, f.Telemetry, f.Measure, f.Transfer, f.Network, f.Custody, f.Pipeline, f.Pods)
 	f.Workloads = workloads.New(env, f.Mesh, f.Trust, f.Measure, f.Custody, f.Pods, f.Failover)
 	f.Moves = moves.New(env, a.stores.Quota, a.kubelet.Moves, f.Mesh, f.Telemetry, f.Measure, f.Transfer, f.Custody, f.Pipeline, f.Pods, f.Failover, f.Workloads)
-	if f.Kubernetes, err = kubernetes.New(env, a.kubelet, f.Mesh, f.Measure, f.Transfer, f.Network, f.Drills, f.Custody, f.Pipeline, f.Moves); err != nil {
+	if f.Kubernetes, err = kubernetes.New(env, a.kubelet, f.Mesh, f.Telemetry, f.Measure, f.Transfer, f.Network, f.Drills, f.Custody, f.Pipeline, f.Moves); err != nil {
 		return err
 	}
 	f.Placement = placement.New(env, f.Mesh, f.Measure, f.Network, f.Drills, f.Custody, f.Moves)

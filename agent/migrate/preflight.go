@@ -232,6 +232,13 @@ func LookAhead(ctx context.Context, p Plan, s Source, t Target) (Preflight, erro
 			Node: p.Target, Reason: "its drover is older, and would remove the pod's AppArmor profile", Cure: "upgrade it first",
 		})
 	}
+	if !offer.Confines && p.Kubernetes != nil && len(p.Kubernetes.Isolated) > 0 {
+		offer.Refusals = append(offer.Refusals, Refusal{
+			Node: p.Target, Reason: "its drover is older, and would not enforce the pod's NetworkPolicies", Cure: "upgrade it first",
+		})
+	} else if !offer.Confines && p.Kubernetes != nil {
+		offer.Warnings = append(offer.Warnings, p.Target+" enforces no NetworkPolicy for the pod until its drover is upgraded")
+	}
 	if facts.Echoes && !offer.Confines {
 		offer.Notes = append(offer.Notes, "pod traffic to "+p.Target+" was not tested, because its drover is older")
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/drover-mesh/drover/internal/kube/cluster"
 	"github.com/drover-mesh/drover/internal/kube/controller"
 	"github.com/drover-mesh/drover/internal/kube/install/member"
+	"github.com/drover-mesh/drover/internal/kube/policies"
 	"github.com/drover-mesh/drover/internal/kube/tokens"
 	"github.com/drover-mesh/drover/state"
 )
@@ -30,9 +31,15 @@ func newNode(k state.KubernetesNode, connection *rest.Config, m *member.Member, 
 	self := kube.Place{Cluster: k.Cluster, Node: k.Name}
 	keeper := tokens.New(objects, namespace, log.With("part", "tokens"))
 	lister := &cluster.Lister{API: objects, Name: k.Name}
+	watcher, err := policies.New(connection, objects, self, log.With("part", "policies"))
+	if err != nil {
+		return kube.Node{}, err
+	}
+	parts := []kube.Part{cluster.BothEnds(m.PreflightCNI), cluster.BothEnds(watcher.Preflight), claims.New(objects, namespace), keeper}
 	return kube.Node{
 		KubernetesNode: k,
-		Objects:        cluster.New(objects, self, log.With("part", "cluster"), cluster.BothEnds(m.PreflightCNI), claims.New(objects, namespace), keeper),
+		Objects:        cluster.New(objects, self, log.With("part", "cluster"), parts...),
+		Policies:       watcher,
 		Requests:       requests,
 		Lister:         lister,
 		Tokens:         keeper,

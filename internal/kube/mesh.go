@@ -84,6 +84,8 @@ type Node struct {
 	// Requests starts the moves that the mesh asks for, and Lister lets it plan them.
 	Requests Requests
 	Lister   Lister
+	// Policies is run by the agent, which enforces them for moved pods.
+	Policies Policies
 	// Tokens is run by the agent, and answers other clusters through it.
 	Tokens Tokens
 	// Run runs the controllers until ctx ends. It is called once the node has joined the mesh. An error stops the agent.

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 
 	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/types"
 )
 
@@ -47,6 +48,8 @@ type Move struct {
 	Workload *Workload `json:"workload,omitempty"`
 	// Claims are the pod's PersistentVolumeClaims.
 	Claims []Claim `json:"claims,omitempty"`
+	// Isolated has the directions in which NetworkPolicies limit the pod, and must also do so at the target.
+	Isolated []networkingv1.PolicyType `json:"isolated,omitempty"`
 }
 
 // Place is a Kubernetes node.

@@ -51,13 +51,7 @@ spec:
 		source.gone()
 	}
 
-	client := http.Client{Timeout: waitTimeout, Transport: &http.Transport{DialContext: e.lab.Dialer("ams"), DisableKeepAlives: true}}
-	resp, err := client.Get("http://" + lab.MetricsAddress + "/metrics")
-	require.NoError(t, err)
-	defer resp.Body.Close()
-	metrics, err := io.ReadAll(resp.Body)
-	require.NoError(t, err)
-	require.Regexp(t, `drover_migrations_total\{.*result="succeeded".*\} [1-9]`, string(metrics))
+	require.Regexp(t, `drover_migrations_total\{.*result="succeeded".*\} [1-9]`, e.metrics("ams"))
 
 	// The leak check that ends each test must be able to see a moved pod.
 	found, err := e.tracesOn(p.Spec.NodeName)
@@ -65,4 +59,16 @@ spec:
 	for _, kind := range []string{"mount", "route", "file", "cgroup", "pod of the mesh"} {
 		require.Contains(t, "\n"+strings.Join(found, "\n"), "\n"+kind+": ")
 	}
+}
+
+// metrics scrapes the agent of a node.
+func (e *env) metrics(node string) string {
+	e.t.Helper()
+	client := http.Client{Timeout: waitTimeout, Transport: &http.Transport{DialContext: e.lab.Dialer(node), DisableKeepAlives: true}}
+	resp, err := client.Get("http://" + lab.MetricsAddress + "/metrics")
+	require.NoError(e.t, err)
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	require.NoError(e.t, err)
+	return string(text)
 }

@@ -300,8 +300,6 @@ spec:
 	e.kubectl(west, "annotate", "namespace", e.ns, "--overwrite", annotation.AcceptFrom+"=north")
 	p.requireRefused(toWest, "that accepts pods from cluster east")
 
-	e.apply(east, policy)
-	p.requireRefused("--to-node=nyc", "NetworkPolicy deny in cluster east")
 	require.Equal(t, p.UID, e.pod(east, "web").UID)
 	require.Zero(t, p.restarts())
 }

@@ -18,8 +18,10 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/mesh/peer"
 	"github.com/drover-mesh/drover/agent/internal/moves"
 	"github.com/drover-mesh/drover/agent/internal/network"
+	"github.com/drover-mesh/drover/agent/internal/network/policy"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/pipeline"
+	"github.com/drover-mesh/drover/agent/internal/telemetry"
 	"github.com/drover-mesh/drover/agent/internal/transfer"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/internal/kube"
@@ -34,7 +36,7 @@ type Feature struct {
 
 // New builds the components behind the steps. On a plain host it builds nothing.
 func New(
-	env feature.Env, steps Steps, m mesh.Feature, measured measure.Feature, carry transfer.Feature, net network.Feature,
+	env feature.Env, steps Steps, m mesh.Feature, observed telemetry.Feature, measured measure.Feature, carry transfer.Feature, net network.Feature,
 	drill drills.Feature, keep custody.Feature, ends pipeline.Feature, move moves.Feature,
 ) (f Feature, err error) {
 	d := steps.declared
@@ -47,7 +49,9 @@ func New(
 		return f, err
 	}
 	connections, volumes := net.Flows.Kubelet(), projected.Volumes{Driver: d.driver}
-	hooks := []mover.Hook{probes, connections, mover.VolumeHold{Store: shim.Dir, Dir: n.StatePath(node.KubernetesMovesDir)}}
+	policies := &policy.Kubelet{Node: n.Name, State: m.LastKnown, Policies: k.Policies, Log: log}
+	net.OnFlush(policies.Wake)
+	hooks := []mover.Hook{policies, probes, connections, mover.VolumeHold{Store: shim.Dir, Dir: n.StatePath(node.KubernetesMovesDir)}}
 	attachments := mover.Attachments{connections.Image(), volumes}
 	recreator := &recreate.Recreator{
 		Node: n, Driver: d.driver, Cluster: k.Objects, State: m.Quorum, Source: ends.Source, Target: ends.Target, FileSync: carry.Files, Router: net.Router,
@@ -68,6 +72,9 @@ func New(
 	var finish func()
 	f.AtStart.First(func(context.Context) { finish = d.mover.Recover() })
 	f.AtStart.Run(func(ctx context.Context) { probes.Run(ctx, log) })
+	f.WithState.Run(policies.Run, func(ctx context.Context) {
+		k.Policies.Run(ctx, m.LastKnown, policies.Wake, observed.Counters.Policies.Unenforced)
+	})
 	f.CaughtUp.First(func(context.Context) { finish() })
 	f.CaughtUp.RunOrFail(func(ctx context.Context) error { return run(ctx, k, &d.mover, tokens) })
 	return f, nil

@@ -24,7 +24,9 @@ type Feature struct {
 	BGP     *bgp.Speaker
 	// Problems says which of Services, names and policies this node could not set up, and why.
 	Problems func() []string
-	Close    func() error
+	// OnFlush adds what repairs another nftables table after a firewall's reload. Call it before the agent starts.
+	OnFlush func(repair func())
+	Close   func() error
 }
 
 // Host is what the network needs of the host and its pods.
@@ -41,7 +43,7 @@ func New(env feature.Env, host Host, m mesh.Feature) (f Feature, err error) {
 		return f, err
 	}
 	self, s := env.Node.Name, newStack(env, m)
-	f.Problems, f.Close = s.allProblems, tracked.Close
+	f.Problems, f.OnFlush, f.Close = s.allProblems, s.onFlush, tracked.Close
 	f.Router = routing.NewRouter(host.Devices, routing.Hooks{Sandbox: host.Sandbox, BeforePod: s.beforePod, AfterFlush: s.restoreTables})
 	f.Packets = &routing.Buffer{Node: env.Node, Driver: env.Driver, Router: f.Router, Tasks: env.Tasks, Transport: m.Transport, Log: env.Log}
 	f.Flows = &flows.Carrier{Node: self, Router: f.Router, State: m.LastKnown, Table: tracked}

@@ -73,3 +73,7 @@ func (s *stack) restoreTables(ctx context.Context) {
 		_ = check(ctx) // the table's own loop retries, and logs the error
 	}
 }
+
+func (s *stack) onFlush(repair func()) {
+	s.tables = append(s.tables, func(context.Context) error { repair(); return nil })
+}

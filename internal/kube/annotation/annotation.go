@@ -11,7 +11,8 @@ const (
 	AcceptFrom = "drover.dev/accept-from"
 	// Replicas, with the value "managed" on a workload, lets drover change its replicas when a pod moves between clusters.
 	Replicas = "drover.dev/replicas"
-	// NetworkPolicy, with the value "ignore" on a Namespace, lets pods move although a NetworkPolicy selects them.
+	// NetworkPolicy, on a Namespace, lets pods move although a policy would not hold. With [BestEffort] drover still enforces what it
+	// can, and with [Ignore] nothing.
 	NetworkPolicy = "drover.dev/network-policy"
 	// OnEviction, on a Pod, is "migrate" or "migrate-or-evict".
 	OnEviction = "drover.dev/on-eviction"
@@ -26,3 +27,9 @@ const ReplacedBy = "drover.dev/replaced-by"
 
 // Cordoned is set by drover on a Node that it has cordoned, so that it lifts no other cordon.
 const Cordoned = "drover.dev/cordoned"
+
+// Values of [NetworkPolicy].
+const (
+	BestEffort = "best-effort"
+	Ignore     = "ignore"
+)

@@ -1,15 +1,12 @@
 package cluster
 
 import (
-	"context"
 	"fmt"
 	"slices"
 
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
-	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/drover-mesh/drover/internal/kube"
 	"github.com/drover-mesh/drover/internal/kube/annotation"
@@ -142,27 +139,4 @@ func notRunning(pod *corev1.Pod) string {
 		}
 	}
 	return ""
-}
-
-// checkNetworkPolicies refuses a pod that this cluster's CNI is told to isolate, because a moved pod's traffic bypasses the CNI.
-func (c *cluster) checkNetworkPolicies(ctx context.Context, pod *corev1.Pod, f *kube.Findings) error {
-	var policies networkingv1.NetworkPolicyList
-	if err := c.api.List(ctx, &policies, client.InNamespace(pod.Namespace)); err != nil {
-		return err
-	}
-	i := slices.IndexFunc(policies.Items, func(p networkingv1.NetworkPolicy) bool { return selects(&p.Spec.PodSelector, pod.Labels) })
-	if i < 0 {
-		return nil
-	}
-	var namespace corev1.Namespace
-	if _, err := c.get(ctx, "", pod.Namespace, &namespace); err != nil {
-		return err
-	}
-	reason := fmt.Sprintf("the NetworkPolicy %s in cluster %s selects the pod, and is not enforced for a moved pod", policies.Items[i].Name, c.self.Cluster)
-	if namespace.Annotations[annotation.NetworkPolicy] == "ignore" {
-		f.Warnings = append(f.Warnings, reason)
-	} else {
-		f.Refuse(reason, fmt.Sprintf("to accept that, in cluster %s: kubectl annotate namespace %s %s=ignore", c.self.Cluster, pod.Namespace, annotation.NetworkPolicy))
-	}
-	return nil
 }

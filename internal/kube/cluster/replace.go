@@ -117,12 +117,7 @@ func (c *cluster) Recreate(ctx context.Context, m kube.Move, id string) (*corev1
 
 // ReportBlocked implements [kube.Source].
 func (c *cluster) ReportBlocked(ctx context.Context, pod *corev1.Pod, why string) error {
-	return client.IgnoreAlreadyExists(c.api.Create(ctx, &corev1.Event{
-		ObjectMeta:     metav1.ObjectMeta{Namespace: pod.Namespace, Name: "rollback-blocked-" + string(pod.UID)},
-		InvolvedObject: corev1.ObjectReference{APIVersion: "v1", Kind: "Pod", Namespace: pod.Namespace, Name: pod.Name, UID: pod.UID},
-		Source:         corev1.EventSource{Component: "drover", Host: c.self.Node},
-		Type:           corev1.EventTypeWarning, Reason: "RollbackBlocked", Message: why, Count: 1, FirstTimestamp: metav1.Now(), LastTimestamp: metav1.Now(),
-	}))
+	return client.IgnoreAlreadyExists(c.api.Create(ctx, kube.Warning(pod, c.self.Node, "rollback-blocked", "RollbackBlocked", why)))
 }
 
 func (c *cluster) createAgain(ctx context.Context, m kube.Move, id string) error {

@@ -29,7 +29,7 @@ func (c *cluster) Plan(ctx context.Context, m *kube.Move) (kube.Findings, error)
 	}
 	m.TargetName = targetName(*m)
 	f.Add(checkFinalizers(*m))
-	if err := c.checkNetworkPolicies(ctx, m.Pod, &f); err != nil {
+	if err := c.planNetworkPolicies(ctx, m, &f); err != nil {
 		return f, err
 	}
 	if m.Workload != nil || m.Replaces() {

@@ -28,7 +28,7 @@ func (c *cluster) Check(ctx context.Context, m kube.Move) (kube.Findings, error)
 		return f, err
 	}
 	if m.CrossesClusters() { // otherwise Plan has checked these
-		if err := c.checkNetworkPolicies(ctx, pod, &f); err != nil {
+		if err := c.checkNetworkPolicies(ctx, m, pod, &f); err != nil {
 			return f, err
 		}
 		if m.Workload != nil {

@@ -12,6 +12,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 
+	"github.com/drover-mesh/drover/internal/kube"
 	"github.com/drover-mesh/drover/internal/kube/annotation"
 	"github.com/drover-mesh/drover/internal/kube/kubetest"
 	"github.com/drover-mesh/drover/state"
@@ -104,6 +105,6 @@ func TestOnlyNamespacesInWhichThePodRan(t *testing.T) {
 		namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{
 			Name: c.name, CreationTimestamp: metav1.NewTime(now.Add(-c.age)), Annotations: map[string]string{annotation.AcceptFrom: c.accepts},
 		}}
-		require.Equal(t, c.want, ranIn(pod, c.cluster, namespace), "%+v", c)
+		require.Equal(t, c.want, kube.RanIn(pod, c.cluster, namespace), "%+v", c)
 	}
 }

@@ -12,7 +12,6 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"github.com/drover-mesh/drover/internal/kube"
-	"github.com/drover-mesh/drover/internal/kube/annotation"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -22,7 +21,7 @@ func slicesFor(view state.View, cluster string, namespace *corev1.Namespace, ser
 	all := map[string]*discoveryv1.EndpointSlice{}
 	for _, pod := range view.Pods() {
 		var manifest corev1.Pod
-		if !ranIn(pod, cluster, namespace) || !away(view, pod, cluster) || json.Unmarshal(pod.Manifest, &manifest) != nil {
+		if !kube.RanIn(pod, cluster, namespace) || !away(view, pod, cluster) || json.Unmarshal(pod.Manifest, &manifest) != nil {
 			continue
 		}
 		for i := range services {
@@ -33,16 +32,6 @@ func slicesFor(view state.View, cluster string, namespace *corev1.Namespace, ser
 		}
 	}
 	return all
-}
-
-// ranIn reports whether the pod has run in this very Namespace. One that is younger than the pod may belong to another tenant
-// with the same name. It counts only if it accepts pods from other clusters, and so may be where the pod moved to.
-func ranIn(pod state.Pod, cluster string, namespace *corev1.Namespace) bool {
-	k := pod.Kubernetes
-	if k == nil || k.Namespace != namespace.Name || !slices.Contains(k.Clusters, cluster) {
-		return false
-	}
-	return !namespace.CreationTimestamp.After(pod.Created) || cluster != k.Home() && namespace.Annotations[annotation.AcceptFrom] != ""
 }
 
 // away reports whether the cluster may lack a Pod object for the pod. That includes every move: the slice then exists before the

@@ -15,4 +15,8 @@
 //
 // Every node has the rules of every pod, so a move changes none. But the packets held at the target pass its filter before the
 // pod's tracked connections arrive. Until the move is activated, the target therefore trusts what the source has checked.
+//
+// # Kubernetes
+//
+// On a Kubernetes node, [Kubelet] writes the same table from the cluster's NetworkPolicies, and only for pods that have moved.
 package policy

@@ -67,7 +67,7 @@ func policiesOf(v state.View) []state.Object {
 }
 
 func (e *Enforcer) plan(v state.View) plan {
-	p := plan{policies: policiesOf(v), networks: []netip.Prefix{v.PodCIDR()}, resolvers: e.cfg.Resolvers, arriving: e.arriving(v)}
+	p := plan{policies: policiesOf(v), networks: []netip.Prefix{v.PodCIDR()}, resolvers: e.cfg.Resolvers, arriving: arrivingAt(e.cfg.Node, v)}
 	if len(p.policies) == 0 {
 		return plan{}
 	}
@@ -106,10 +106,10 @@ func namespacesOf(v state.View, pods []catalog.Pod) map[string]labels.Set {
 	return all
 }
 
-func (e *Enforcer) arriving(v state.View) map[string]netip.Addr {
+func arrivingAt(node string, v state.View) map[string]netip.Addr {
 	sources := map[string]netip.Addr{}
 	for _, m := range v.OpenMigrations() {
-		if source, ok := v.Node(m.Source); ok && m.Target == e.cfg.Node && m.Phase == state.Reserved {
+		if source, ok := v.Node(m.Source); ok && m.Target == node && m.Phase == state.Reserved {
 			sources[m.UID] = source.Addr.Addr()
 		}
 	}
@@ -133,7 +133,7 @@ func (e *Enforcer) BeforePod(ctx context.Context, pod state.Pod) error {
 		return nil
 	}
 	if current, _ := v.PodByUID(pod.UID); current.Migration != "" && installed != nil {
-		source, reserved := e.arriving(v)[pod.UID]
+		source, reserved := arrivingAt(e.cfg.Node, v)[pod.UID]
 		known := slices.ContainsFunc(installed.pods, func(p catalog.Pod) bool { return p.UID == pod.UID })
 		if known && (!reserved || installed.arriving[pod.UID] == source) {
 			return nil

@@ -73,10 +73,13 @@ type Sources struct {
 type Counters struct {
 	Moves     *Moves
 	Failovers *Failovers
+	Policies  Policies
 }
 
 // NewCounters returns counters at zero.
-func NewCounters() Counters { return Counters{Moves: newMoves(), Failovers: newFailovers()} }
+func NewCounters() Counters {
+	return Counters{Moves: newMoves(), Failovers: newFailovers(), Policies: newPolicies()}
+}
 
 // Service keeps and serves the metrics of one agent.
 type Service struct {
@@ -112,7 +115,7 @@ func Open(c configs.Config, version string, counters Counters, from Sources, log
 	}
 	labelled := prometheus.WrapRegistererWith(prometheus.Labels{"node": c.Node, "site": c.Site}, registry)
 	labelled.MustRegister(buildInfo(version), s.Moves.total, s.Moves.sent, s.Moves.downtime, s.Moves.duration, s.Moves.steps,
-		collector(s.Moves.collectRunning), s.Failovers.total, s.Failovers.stranded,
+		collector(s.Moves.collectRunning), s.Failovers.total, s.Failovers.stranded, s.Policies.unenforced,
 		collector(s.mesh.collect), collector(s.pods.collect), collector(s.store.collect), collector(from.collectBGP))
 	return s, nil
 }
