@@ -1,0 +1,27 @@
+package migrate_test
+
+import (
+	"encoding/json"
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	networkingv1 "k8s.io/api/networking/v1"
+
+	"github.com/drover-mesh/drover/agent/migrate"
+	"github.com/drover-mesh/drover/internal/kube"
+	"github.com/drover-mesh/drover/test/fixture"
+)
+
+// The journal has a move's plan.
+func TestFormatOfAPlanWithConfinement(t *testing.T) {
+	want := migrate.Plan{Unconfining: []string{"runc"}, Kubernetes: &kube.Move{Isolated: []networkingv1.PolicyType{networkingv1.PolicyTypeEgress}}}
+	fixture.Format(t, "confined-plan", func(dir string) error {
+		text, err := json.Marshal(want)
+		return errors.Join(err, os.WriteFile(filepath.Join(dir, "plan.json"), text, 0o600))
+	}, func(t *testing.T, dir string) {
+		require.Equal(t, want, fixture.Decode[migrate.Plan](t, fixture.Read(t, dir, "plan.json")))
+	})
+}
