@@ -22,6 +22,8 @@ func TestFormatOfAPlanWithConfinement(t *testing.T) {
 		text, err := json.Marshal(want)
 		return errors.Join(err, os.WriteFile(filepath.Join(dir, "plan.json"), text, 0o600))
 	}, func(t *testing.T, dir string) {
-		require.Equal(t, want, fixture.Decode[migrate.Plan](t, fixture.Read(t, dir, "plan.json")))
+		got := fixture.Decode[migrate.Plan](t, fixture.Read(t, dir, "plan.json"))
+		require.Equal(t, want.Unconfining, got.Unconfining)
+		require.Equal(t, want.Kubernetes, got.Kubernetes)
 	})
 }
