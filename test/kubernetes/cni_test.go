@@ -70,24 +70,25 @@ func TestCNIThatUndoesTheEntry(t *testing.T) {
 	p := e.runPod("ams", "web")
 	boot, client := p.state().Boot, e.connect("ams", p.counter())
 
-	t.Log("the entry goes after preflight")
-	reserved := e.breakAt("fra", "target.reserve")
-	move := p.startMigration("--to-cluster", west)
-	reserved.await()
-	release := func() { _, _ = e.tryOn("fra", "umount", conflist) } // it may not be mounted
+	t.Log("the entry goes after the last check, and before the new Pod is created")
+	copying := e.breakAt("ams", "source.precopy")
+	move := p.startMigration("--to-node", "nyc")
+	copying.await()
+	release := func() { _, _ = e.tryOn("nyc", "umount", conflist) } // it may not be mounted
 	t.Cleanup(release)
 	e.eventually("the agent can't replace the file", func() error {
 		release()
-		_, err := e.tryOn("fra", "sh", "-ec", unchain+`; mount --bind "$0" "$0"; ! grep drover-cni "$0"`, conflist)
+		_, err := e.tryOn("nyc", "sh", "-ec", unchain+`; mount --bind "$0" "$0"; ! grep drover-cni "$0"`, conflist)
 		return err
 	})
-	e.restart("fra", "containerd") // so that it has surely read the file
-	reserved.release()
+	e.restart("nyc", "containerd") // so that it has surely read the file
+	copying.release()
 	m := e.finished(east, move)
 	release()
 	require.Equal(t, v1alpha1.Failed, m.Status.Phase)
 	require.Contains(t, m.Status.Message, "instead of "+p.Status.PodIP)
 	require.Contains(t, m.Status.Message, "cni.exclusive=false")
+	p = e.pod(east, "web") // the rollback has created it again
 
 	t.Log("it goes whenever it is added")
 	stop := func() { e.on("fra", "rm", "-f", "/run/rewriting") }
