@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -84,8 +85,9 @@ func TestPoliciesOfOtherAPIs(t *testing.T) {
 	const gap = definition + "/later in cluster east may select the pod"
 	e.eventually("an event and a metric report it", func() error {
 		events := e.kubectl(east, "get", "events", "--field-selector=reason=PolicyNotEnforced")
-		if metrics := e.metrics("nyc"); !strings.Contains(events, gap) || !strings.Contains(metrics, "\ndrover_policy_unenforced_pods 1\n") {
-			return errors.New(events)
+		metric := regexp.MustCompile(`(?m)^drover_policy_unenforced_pods.*`).FindString(e.metrics("nyc"))
+		if !strings.Contains(events, gap) || !strings.HasSuffix(metric, "} 1") {
+			return errors.New(events + metric)
 		}
 		return nil
 	})
