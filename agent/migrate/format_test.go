@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	networkingv1 "k8s.io/api/networking/v1"
 
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/internal/kube"
@@ -17,7 +16,8 @@ import (
 
 // The journal has a move's plan.
 func TestFormatOfAPlanWithConfinement(t *testing.T) {
-	want := migrate.Plan{Unconfining: []string{"runc"}, Kubernetes: &kube.Move{Isolated: []networkingv1.PolicyType{networkingv1.PolicyTypeEgress}}}
+	want := migrate.Plan{Unconfining: []string{"runc"}, Kubernetes: &kube.Move{}}
+	want.Kubernetes.Isolated = append(want.Kubernetes.Isolated, "Egress")
 	fixture.Format(t, "confined-plan", func(dir string) error {
 		text, err := json.Marshal(want)
 		return errors.Join(err, os.WriteFile(filepath.Join(dir, "plan.json"), text, 0o600))
