@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -22,6 +23,8 @@ const (
 	minors     = 1 << 18
 	// probes is how many consecutive minors an image tries. Agents that share a kernel, as in a lab, take one each.
 	probes = 64
+	// removalTimeout limits the wait for the kernel to remove a device, which takes some grace periods.
+	removalTimeout = 10 * time.Second
 )
 
 // IsImage reports whether a device number, as in st_dev, is that of an image.
@@ -68,10 +71,11 @@ func attach(image *os.File, dir string) (*os.File, error) {
 	defer control.Close()
 	// Direct I/O keeps the data out of the page cache a second time. Sectors of 512 bytes allow every O_DIRECT alignment.
 	config := unix.LoopConfig{Fd: uint32(image.Fd()), Size: 512, Info: unix.LoopInfo64{Flags: unix.LO_FLAGS_AUTOCLEAR | unix.LO_FLAGS_DIRECT_IO}}
-	for try, attempt := 0, 0; try < probes; try++ {
+	for attempt, deadline := 0, time.Now().Add(removalTimeout); attempt < probes; {
 		var loop *os.File
-		if loop, err = openLoop(control, minorOf(dir, attempt)); errors.Is(err, unix.ENXIO) || errors.Is(err, fs.ErrNotExist) {
-			continue // a Sweep has just removed it
+		if loop, err = openLoop(control, minorOf(dir, attempt)); (errors.Is(err, unix.ENXIO) || errors.Is(err, fs.ErrNotExist)) && time.Now().Before(deadline) {
+			time.Sleep(5 * time.Millisecond) // a Sweep is removing it, and its number is taken until that has ended
+			continue
 		} else if err != nil {
 			break
 		}
