@@ -22,7 +22,8 @@ set -e -o pipefail
 sed 's/^/mount: /' /proc/1/mountinfo
 ip route show table all | sed 's/^/route: /'
 ip rule | sed 's/^/rule: /'
-nft list ruleset | sed '/^table inet drover-traffic/,/^}/d; s/^/nft: /' # its counters expire by themselves
+# The counters of traffic expire by themselves. kube-proxy empties a chain, and deletes it only when another Service changes.
+nft list ruleset | sed '/^table inet drover-traffic/,/^}/d; /^table ip kube-proxy/,/^}/{/^\tchain /d}; s/^/nft: /'
 find /var/lib/drover /run/drover -ignore_readdir_race -maxdepth 4 -path /var/lib/drover/kubelet/claims -prune -o -printf 'file: %p\n'
 find /sys/fs/cgroup -ignore_readdir_race -type d -name 'pod*' -prune -printf 'cgroup: %p\n'
 ` + kubelab.NodeCLI + ` get pods | sed 's/^/pod of the mesh: /'
