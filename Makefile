@@ -175,6 +175,7 @@ test-hosts: test-prerequisites ## install the package on two emulated Debian hos
 
 test-kubernetes: test-prerequisites ## move the kubelet's pods on two real clusters
 	@$(if $(findstring 1.7,$(ARGS)),$(MAKE) deps-containerd-1.7)
+	@$(if $(findstring flannel,$(ARGS)),$(MAKE) deps-pod-network)
 	@$(call suites,kubernetes)
 
 test-kubernetes-sample: ## the same for one pod, on one node in each cluster

@@ -9,6 +9,8 @@
 #   host            both, and what the build, the demo and the tests need
 #   test-hosts      what the QEMU tests need
 #   kubernetes [1.7]  what `drover lab up --kubernetes` needs, into the tools directory; with 1.7, that containerd too
+#   pod-network     flanneld and kube-network-policies for the test clusters, into the tools directory
+#   kubernetes-hosts  what the Kubernetes tests under QEMU need
 #   prometheus      Prometheus and promtool for the tests, into the tools directory; it installs no service
 #   chromium        the browser for the tests of the web view
 #   journald        systemd's programs, for the test of the logs
@@ -519,6 +521,48 @@ kubernetes_from_conda() {
 	touch "$kubernetes_dir/conda/.have-$kubernetes_pin"
 }
 
+flannel_pin=0.28.4
+network_policies_pin=0.8.0
+# Not every module proxy serves the version that Flannel names. Only its backend for Tencent's cloud uses it.
+tencent_sdk=github.com/tencentcloud/tencentcloud-sdk-go/tencentcloud/common tencent_sdk_pin=1.3.218
+
+# Both programs are built in one module, so that the Kubernetes client is compiled once. Flannel's UDP backend needs cgo.
+install_pod_network() {
+	local dir=$kubernetes_dir/pod-network have=.have-$flannel_pin-$network_policies_pin
+	alone "$dir/.lock"
+	if [ -e "$dir/$have" ]; then
+		say pod-network "have flanneld $flannel_pin and kube-network-policies $network_policies_pin"
+		return
+	fi
+	say pod-network "compiling flanneld $flannel_pin and kube-network-policies $network_policies_pin (a few minutes, once)"
+	scratch
+	mkdir "$tmp/pod-network"
+	cat >"$tmp/pod-network/go.mod" <<-MODULE
+		module pod-network
+		go $go_need.0
+		require github.com/flannel-io/flannel v$flannel_pin
+		require sigs.k8s.io/kube-network-policies v$network_policies_pin
+		replace $tencent_sdk => $tencent_sdk v$tencent_sdk_pin
+	MODULE
+	CGO_ENABLED=1 GOFLAGS="-mod=mod -trimpath -gcflags=all=-dwarf=false" go -C "$tmp/pod-network" build -ldflags '-s -w' -o . \
+		github.com/flannel-io/flannel sigs.k8s.io/kube-network-policies/cmd >"$tmp/go.log" 2>&1 9>&- || {
+		tail -n 20 "$tmp/go.log" >&2
+		die pod-network "go build failed (see above); is the module proxy reachable, and gcc installed?"
+	}
+	rm -f "$dir"/.have-*
+	mv "$tmp/pod-network/flannel" "$dir/flanneld"
+	mv "$tmp/pod-network/cmd" "$dir/kube-network-policies"
+	touch "$dir/$have"
+}
+
+# Debian's runc 1.1 copies itself for each container, and an emulator must translate each copy again.
+install_guest_runc() {
+	alone "$tools/.lock"
+	[ ! -x "$tools/runc-1.4" ] || return 0
+	say runc "fetching 1.4 from conda-forge, for the emulated nodes"
+	from_conda runc 1.4 || die runc "micromamba failed; is the network up?"
+}
+
 # unpack_debian SUITE PACKAGE:DIRECTORY...: unpacks the missing packages of a Debian suite below $kubernetes_dir.
 # apt works with lists of its own, and verifies their signature.
 unpack_debian() {
@@ -596,6 +640,8 @@ criu-unpatched) build_criu >&2; echo "$criu_built" ;;
 host) install_host ;;
 test-hosts) install_test_hosts ;;
 kubernetes) install_kubernetes "${2-}" ;;
+pod-network) install_pod_network ;;
+kubernetes-hosts) install_test_hosts; install_kubernetes; install_pod_network; install_guest_runc ;;
 prometheus) install_prometheus ;;
 chromium) install_chromium ;;
 journald) install_journald ;;
@@ -605,5 +651,5 @@ golangci-lint) go_tool golangci-lint $golangci_pin github.com/golangci/golangci-
 govulncheck) go_tool govulncheck $govulncheck_pin golang.org/x/vuln/cmd/govulncheck "it checks for known vulnerabilities" ;;
 checkpointctl) go_tool checkpointctl $checkpointctl_pin github.com/checkpoint-restore/checkpointctl "the tests read exported checkpoints with it" ;;
 protoc) install_protoc ;;
-*) echo "usage: $0 pods|criu|criu-build|criu-unpatched|host|test-hosts|kubernetes|chromium|journald|prometheus|mirror|go|golangci-lint|govulncheck|checkpointctl|protoc" >&2; exit 2 ;;
+*) echo "usage: $0 pods|criu|criu-build|criu-unpatched|host|test-hosts|kubernetes|pod-network|kubernetes-hosts|chromium|journald|prometheus|mirror|go|golangci-lint|govulncheck|checkpointctl|protoc" >&2; exit 2 ;;
 esac

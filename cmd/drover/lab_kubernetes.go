@@ -30,12 +30,14 @@ func (k *labKubernetes) addFlags(cmd *cobra.Command) {
 	f.StringArrayVar(&k.podCIDRs, "cluster-cidr", nil, "pod network of a cluster, as `NAME=CIDR` (default 10.244.0.0/16, 10.245.0.0/16, ...)")
 	f.StringVar(&k.options.Containerd, "containerd", "2", "`version` of containerd on the nodes: 2 or 1.7")
 	f.StringVar(&k.options.ProxyMode, "proxy-mode", "nftables", "`mode` of kube-proxy: nftables or iptables")
+	f.StringVar(&k.options.CNI, "cni", "ptp", "pod `network` of the clusters: ptp, or flannel for a bridge and flanneld")
+	f.BoolVar(&k.options.OneNetwork, "one-network", false, "give all clusters the pod network 10.244.0.0/16, and their movable pods 10.246.0.0/16, 10.247.0.0/16, ...")
 }
 
 // parse checks the flags and completes the options.
 func (k *labKubernetes) parse(cmd *cobra.Command, sites lab.Options) error {
 	if !k.enabled {
-		for _, name := range []string{"cluster", "cluster-cidr", "containerd", "proxy-mode"} {
+		for _, name := range []string{"cluster", "cluster-cidr", "containerd", "proxy-mode", "cni", "one-network"} {
 			if cmd.Flags().Changed(name) {
 				return fmt.Errorf("--%s needs --kubernetes", name)
 			}

@@ -52,6 +52,8 @@ func TestLabKubernetesFlags(t *testing.T) {
 
 	for want, args := range map[string][]string{
 		"--containerd needs --kubernetes": {"--containerd=1.7"},
+		"want ptp or flannel":             {"--kubernetes", "--cni=calico"},
+		"its own pod network":             {"--kubernetes", "--one-network", "--cluster-cidr=west=10.9.0.0/16"},
 		"want NAME=SITE":                  {"--kubernetes", "--cluster=ams"},
 		"want the name of a cluster":      {"--kubernetes", "--cluster-cidr=north=10.9.0.0/16"},
 		`no site ""`:                      {"--kubernetes", "--cluster=a="},

@@ -45,6 +45,8 @@ type plan struct {
 	Bin        string    `json:"bin"` // directory of drover and what make kubernetes builds
 	Containerd string    `json:"containerd"`
 	ProxyMode  string    `json:"proxy_mode"`
+	CNI        string    `json:"cni"`
+	OneNetwork bool      `json:"one_network"`
 	Drills     bool      `json:"drills"`
 }
 

@@ -25,6 +25,9 @@ const (
 	Scheduler         = "kube-scheduler"
 )
 
+// flanneld is a service of each node in a lab with Flannel.
+const flanneld = "flanneld"
+
 // Agent stands for drover's pod in [Lab.Log].
 const Agent = "drover"
 
@@ -50,6 +53,7 @@ type values struct {
 	Programs   []string
 	Tools      string
 	Containerd string
+	Flannel    bool
 	OpenFiles  uint64
 }
 
@@ -75,7 +79,7 @@ func render(name string, v values) (string, error) {
 func (l *Lab) nodeValues(c Cluster, node string) (values, error) {
 	v := clusterValues(c)
 	v.Node, v.Subnet, v.Peers = node, c.subnet(node), map[string]netip.Addr{}
-	v.Programs, v.Tools, v.Containerd = l.plan.programs(), l.plan.Tools, l.plan.Containerd
+	v.Programs, v.Tools, v.Containerd, v.Flannel = l.plan.programs(), l.plan.Tools, l.plan.Containerd, l.plan.CNI == flannel
 	for _, name := range c.Nodes {
 		site, err := l.Site(name)
 		if err != nil {
@@ -112,6 +116,11 @@ func (l *Lab) prepareNode(ctx context.Context, c Cluster, node string, cr *crede
 		}
 	}
 	services := nodeServices(v, l.plan.ProxyMode)
+	if v.Flannel {
+		files[configDir+"/flannel.json"] = fmt.Sprintf(`{"Network": %q, "Backend": {"Type": "vxlan"}}`, c.PodCIDR)
+		services = append(services, []string{flanneld, "--kube-subnet-mgr", "--ip-masq", "--iface=" + v.Address.String(),
+			"--kubeconfig-file=" + configDir + "/admin.conf", "--net-config-path=" + configDir + "/flannel.json"})
+	}
 	if node == c.Nodes[0] {
 		services = append(services, controlPlane(v)...)
 		for name, pair := range map[string]keyPair{"apiserver": cr.API, "admin": cr.Admin, "sa": cr.SA} {
@@ -119,7 +128,7 @@ func (l *Lab) prepareNode(ctx context.Context, c Cluster, node string, cr *crede
 		}
 	}
 	for _, argv := range services {
-		files[configDir+"/services/"+argv[0]] = "exec " + strings.Join(argv, " ") + "\n"
+		files[configDir+"/services/"+argv[0]] = "export NODE_NAME=" + node + "\nexec " + strings.Join(argv, " ") + "\n" // flanneld has no flag for it
 	}
 	// The site's /etc is a private copy of the host's, which may belong to a cluster of its own.
 	if _, err := l.On(ctx, node, "rm", "-rf", configDir, "/etc/cni", "/etc/containerd"); err != nil {
@@ -165,6 +174,17 @@ func controlPlane(v values) [][]string {
 			"'--controllers=*,-cronjob,-horizontalpodautoscaling,-ttl,-csrapproving,-csrcleaner,-csrsigning,-replicationcontroller,-attachdetach'"}, client...),
 		append([]string{Scheduler}, client...),
 	}
+}
+
+// startFlannel returns when flanneld has set up the node's network.
+func (l *Lab) startFlannel(ctx context.Context, node string) error {
+	if err := l.Systemctl(ctx, node, "start", flanneld); err != nil {
+		return err
+	}
+	if err := Retry(ctx, func() error { _, err := l.On(ctx, node, "cat", "/run/flannel/subnet.env"); return err }); err != nil {
+		return l.withLogs(err, node, flanneld)
+	}
+	return nil
 }
 
 // Systemctl starts, stops, restarts or kills services of a node. A service that is killed or exits is restarted after a second.

@@ -24,6 +24,18 @@ const (
 // maxClusters is how many default pod networks there are, from 10.244.0.0/16 on.
 const maxClusters = 12
 
+// With one network, the clusters' movable pods get 10.246.0.0/16 and the networks after it.
+const (
+	firstMovable          = 246
+	maxOneNetworkClusters = 256 - firstMovable
+)
+
+// The pod networks.
+const (
+	ptp     = "ptp"
+	flannel = "flannel"
+)
+
 var validClusterName = regexp.MustCompile(`^[a-z]([a-z0-9-]{0,30}[a-z0-9])?$`)
 
 // Options describe a lab with clusters.
@@ -35,6 +47,10 @@ type Options struct {
 	Clusters   []Cluster
 	Containerd string // "2" (default) or "1.7"
 	ProxyMode  string // "nftables" (default) or "iptables"
+	CNI        string // "ptp" (default), or "flannel" for a bridge and flanneld
+	// OneNetwork gives all clusters the pod network 10.244.0.0/16, as default installs have. Their movable pods get
+	// 10.246.0.0/16, 10.247.0.0/16 and so on.
+	OneNetwork bool
 }
 
 // Validate reports the first mistake in the options. It does not look at the host.
@@ -46,7 +62,13 @@ func (o Options) Validate() error {
 func (o Options) timeout() time.Duration { return cmp.Or(o.Lab.Timeout, 5*time.Minute) }
 
 func (o Options) plan() (plan, error) {
-	p := plan{Clusters: slices.Clone(o.Clusters), Containerd: cmp.Or(o.Containerd, "2"), ProxyMode: cmp.Or(o.ProxyMode, "nftables"), Drills: o.Lab.Drills}
+	p := plan{
+		Clusters: slices.Clone(o.Clusters), Containerd: cmp.Or(o.Containerd, "2"), ProxyMode: cmp.Or(o.ProxyMode, "nftables"),
+		CNI: cmp.Or(o.CNI, ptp), OneNetwork: o.OneNetwork, Drills: o.Lab.Drills,
+	}
+	if p.CNI != ptp && p.CNI != flannel {
+		return p, fmt.Errorf("CNI %q: want ptp or flannel", p.CNI)
+	}
 	if p.Containerd != "2" && p.Containerd != "1.7" {
 		return p, fmt.Errorf("containerd %q: want 2 or 1.7", p.Containerd)
 	}
@@ -57,15 +79,11 @@ func (o Options) plan() (plan, error) {
 	if len(p.Clusters) == 0 {
 		p.Clusters = DefaultClusters(len(sites))
 	}
-	if len(p.Clusters) > maxClusters {
-		return p, fmt.Errorf("%d clusters: want at most %d", len(p.Clusters), maxClusters)
+	if err := p.assignNetworks(); err != nil {
+		return p, err
 	}
 	clusterOf, named := map[string]string{}, map[string]bool{}
-	for i := range p.Clusters {
-		c := &p.Clusters[i]
-		if !c.PodCIDR.IsValid() {
-			c.PodCIDR = netip.PrefixFrom(netip.AddrFrom4([4]byte{10, byte(244 + i)}), 16)
-		}
+	for _, c := range p.Clusters {
 		if err := c.check(); err != nil {
 			return p, fmt.Errorf("cluster %q: %w", c.Name, err)
 		}
@@ -84,6 +102,33 @@ func (o Options) plan() (plan, error) {
 		}
 	}
 	return p, nil
+}
+
+// assignNetworks gives a pod network to each cluster that has none.
+func (p *plan) assignNetworks() error {
+	limit, step := maxClusters, 1
+	if p.OneNetwork {
+		limit, step = maxOneNetworkClusters, 0
+	}
+	if len(p.Clusters) > limit {
+		return fmt.Errorf("%d clusters: want at most %d", len(p.Clusters), limit)
+	}
+	for i, c := range p.Clusters {
+		if !c.PodCIDR.IsValid() {
+			p.Clusters[i].PodCIDR = network(244 + i*step)
+		} else if p.OneNetwork {
+			return fmt.Errorf("cluster %q: it can't have its own pod network if all clusters have one network", c.Name)
+		}
+	}
+	return nil
+}
+
+// network returns 10.N.0.0/16.
+func network(n int) netip.Prefix { return netip.PrefixFrom(netip.AddrFrom4([4]byte{10, byte(n)}), 16) }
+
+// movableCIDR returns the network of a cluster's movable pods, for a lab with one network.
+func (p *plan) movableCIDR(cluster string) netip.Prefix {
+	return network(firstMovable + slices.IndexFunc(p.Clusters, func(c Cluster) bool { return c.Name == cluster }))
 }
 
 func (c Cluster) check() error {
@@ -134,6 +179,9 @@ func (p *plan) locate(executable string) (err error) {
 	if p.Bin, err = filepath.Abs(filepath.Dir(executable)); err != nil {
 		return err
 	}
+	if _, err := os.Stat(p.flanneld()); err != nil && p.CNI == flannel {
+		return fmt.Errorf("flanneld is missing (%s): in drover's source tree, run configs/deps.sh pod-network", p.flanneld())
+	}
 	for _, program := range append(p.programs(), p.busybox(), p.coreDNS(), filepath.Join(p.Tools, "conda/bin/helm")) {
 		if _, err := os.Stat(program); err != nil {
 			return fmt.Errorf("a program of the clusters is missing (%s): in drover's source tree, run configs/deps.sh kubernetes %s", program, p.Containerd)
@@ -151,8 +199,12 @@ func (p *plan) programs() []string {
 	for _, name := range []string{"kube-apiserver", "kube-controller-manager", "kube-scheduler", "kube-proxy", "kubelet", "kubectl"} {
 		all = append(all, filepath.Join(p.Tools, "conda/bin", name))
 	}
+	if p.CNI == flannel {
+		all = append(all, p.flanneld())
+	}
 	return all
 }
 
-func (p *plan) busybox() string { return filepath.Join(p.Tools, "busybox/usr/bin/busybox") }
-func (p *plan) coreDNS() string { return filepath.Join(p.Tools, "conda/bin/coredns") }
+func (p *plan) flanneld() string { return filepath.Join(p.Tools, "pod-network", flanneld) }
+func (p *plan) busybox() string  { return filepath.Join(p.Tools, "busybox/usr/bin/busybox") }
+func (p *plan) coreDNS() string  { return filepath.Join(p.Tools, "conda/bin/coredns") }

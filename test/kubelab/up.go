@@ -146,6 +146,11 @@ func (l *Lab) startCluster(ctx context.Context, c Cluster, cr *credentials, imag
 		return err
 	}
 	for _, node := range c.Nodes {
+		if l.plan.CNI == flannel {
+			if err := l.startFlannel(ctx, node); err != nil {
+				return err
+			}
+		}
 		if err := l.Systemctl(ctx, node, "start", Kubelet, Proxy); err != nil {
 			return err
 		}

@@ -27,6 +27,8 @@ var (
 	sitesFlag      = flag.Int("sites", 4, "number of sites; with 2, each cluster has one node and there is no plain host")
 	containerdFlag = flag.String("containerd", "2", "version of containerd: 2 or 1.7")
 	proxyModeFlag  = flag.String("proxy-mode", "nftables", "mode of kube-proxy: nftables or iptables")
+	cniFlag        = flag.String("cni", "ptp", "pod network: ptp or flannel")
+	oneNetworkFlag = flag.Bool("one-network", false, "give both clusters the same pod network")
 )
 
 // suite is set by TestMain.
@@ -89,7 +91,7 @@ func startLab(ctx context.Context, name string) (*kubelab.Lab, error) {
 	start := time.Now()
 	return kubelab.Up(ctx, kubelab.Options{
 		Lab:        lab.Options{Name: name, Sites: *sitesFlag, Conditions: link, Executable: drover, Drills: true},
-		Containerd: *containerdFlag, ProxyMode: *proxyModeFlag,
+		Containerd: *containerdFlag, ProxyMode: *proxyModeFlag, CNI: *cniFlag, OneNetwork: *oneNetworkFlag,
 	}, func(line string) { fmt.Printf("%5.1fs %s\n", time.Since(start).Seconds(), line) })
 }
 

@@ -68,7 +68,7 @@ var inStrictMeshes = []string{
 	"TestStolenNodeIsConfined",
 }
 
-// onLegacyClusters run a second time with containerd 1.7 and kube-proxy's iptables mode.
+// onLegacyClusters run a second time with containerd 1.7, kube-proxy's iptables mode and Flannel.
 var onLegacyClusters = []string{
 	"TestConnectionsLiveOn",
 	"TestConnectionsOutliveARollback",

@@ -46,6 +46,11 @@ func (t goTest) emulated() bool {
 		t.dir == "agent/criu" && t.constraint == otherPlatform && strings.Contains(t.function, "CPU")
 }
 
+// needsOneNetwork reports whether the test needs clusters that have the same pod network.
+func (t goTest) needsOneNetwork() bool {
+	return t.constraint == "kubernetes" && t.dir == kubernetesDir && strings.HasPrefix(t.function, "TestOneNetwork")
+}
+
 // slowWithRace reports whether the race detector costs too much for every push. The Kubernetes client compiles for minutes, and
 // the tools under test/ compute for minutes.
 func (t goTest) slowWithRace() bool { return t.kubeClient || strings.HasPrefix(t.dir, "test/") }
@@ -105,11 +110,19 @@ func suites(found []goTest) []*suite {
 		},
 		{
 			name: "kubernetes", needs: "lab-kubernetes", flags: kubernetes,
-			has: func(t goTest) bool { return t.constraint == "kubernetes" && t.dir == kubernetesDir },
+			has: func(t goTest) bool {
+				return t.constraint == "kubernetes" && t.dir == kubernetesDir && !t.needsOneNetwork()
+			},
 		},
 		{
-			name: "kubernetes-legacy", needs: "lab-kubernetes deps-containerd-1.7", has: listed(kubernetesDir, onLegacyClusters),
-			flags: kubernetes + " -containerd=1.7 -proxy-mode=iptables",
+			name: "kubernetes-legacy", needs: "lab-kubernetes deps-containerd-1.7 deps-pod-network", has: listed(kubernetesDir, onLegacyClusters),
+			flags: kubernetes + " -containerd=1.7 -proxy-mode=iptables -cni=flannel",
+		},
+		{
+			name: "kubernetes-one-network", needs: "lab-kubernetes", flags: kubernetes + " -one-network",
+			has: func(t goTest) bool {
+				return t.needsOneNetwork() || t.dir == kubernetesDir && t.function == "TestSample"
+			},
 		},
 		{name: "demo", commands: targets("demo", "demo-kubernetes")},
 		{name: "package", has: tagged("packaging"), flags: "-tags=packaging -timeout=45m"},

@@ -118,6 +118,16 @@ func TestAPackagesCodeDecidesItsSuites(t *testing.T) {
 	}, ids(filter(tests, func(t test) bool { return t.script == "" || t.suite.name == "fuzz" })))
 }
 
+func TestTestsOfOneNetworkRunOnlyThere(t *testing.T) {
+	const source = "//go:build kubernetes\n\npackage x; func TestOneNetworkJoins() {}; func TestOther() {}"
+	found, err := findTests(fstest.MapFS{kubernetesDir + "/x_test.go": {Data: []byte(source)}})
+	require.NoError(t, err)
+	tests, err := catalog(suites(found), found)
+	require.NoError(t, err)
+	require.Equal(t, []id{{"kubernetes", kubernetesDir + "/TestOther"}, {"kubernetes-one-network", kubernetesDir + "/TestOneNetworkJoins"}},
+		ids(filter(tests, func(t test) bool { return t.script == "" })))
+}
+
 func FuzzParseShard(f *testing.F) {
 	for _, seed := range []string{"3/12", "0/12", "13/12", "3", "1/0", "-1/-1", "1/2/3", "1/99999999999999999999"} {
 		f.Add(seed)

@@ -34,13 +34,15 @@ mount --make-rshared /
 
 ln -sf -t /usr/local/bin{{range .Programs}} {{quote .}}{{end}}
 install /etc/kubernetes/systemctl.sh /usr/local/bin/systemctl
-for plugin in ptp host-local loopback; do
+for plugin in {{if .Flannel}}bridge portmap{{else}}ptp{{end}} host-local loopback; do
 	install -D -t /opt/cni/bin {{quote .Tools}}/conda/lib/cni/$plugin
 done
 
-# The pod network resembles Flannel's: VXLAN between the nodes of this cluster, and masquerading for what leaves it.
 # The lab's WAN drops what the default route sends to an address that no site has.
 ip route add default dev wan0
+{{- if not .Flannel}}
+
+# The pod network resembles Flannel's: VXLAN between the nodes of this cluster, and masquerading for what leaves it.
 ip route add unreachable {{.Subnet}}
 ip link add pods-vx mtu 1450 type vxlan id 1 dstport 8472 local {{.Address}}
 ip address add {{.Subnet.Addr}}/32 dev pods-vx
@@ -57,3 +59,4 @@ table ip lab {
 	}
 }
 RULES
+{{- end}}
