@@ -12,6 +12,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/drover-mesh/drover/test/internal/controlplane"
 	"github.com/drover-mesh/drover/test/lab"
 )
 
@@ -38,7 +39,7 @@ func (l *Lab) Request(ctx context.Context, cluster, method, path string, content
 	if err != nil {
 		return nil, err
 	}
-	request, err := http.NewRequestWithContext(ctx, method, apiURL(site.Address)+path, bytes.NewReader(content))
+	request, err := http.NewRequestWithContext(ctx, method, controlplane.URL(site.Address)+path, bytes.NewReader(content))
 	if err != nil {
 		return nil, err
 	}

@@ -12,6 +12,8 @@ import (
 	"text/template"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/test/internal/controlplane"
 )
 
 // Services of a node, by the names that its systemctl knows. The last four run on the first node of a cluster only.
@@ -97,15 +99,15 @@ func (l *Lab) nodeValues(c Cluster, node string) (values, error) {
 }
 
 // prepareNode gives a site the mounts, network and configuration of a node. It starts nothing.
-func (l *Lab) prepareNode(ctx context.Context, c Cluster, node string, cr *credentials) error {
+func (l *Lab) prepareNode(ctx context.Context, c Cluster, node string, cr *controlplane.Credentials) error {
 	v, err := l.nodeValues(c, node)
 	if err != nil {
 		return err
 	}
 	files := map[string]string{
-		configDir + "/pki/ca.crt":   cr.CA.Cert,
-		configDir + "/admin.conf":   kubeconfig(c.Name, login{cr, cr.Admin}),
-		configDir + "/kubelet.conf": kubeconfig(c.Name, login{cr, cr.kubelets[node]}),
+		configDir + "/pki/ca.crt":   cr.CA(),
+		configDir + "/admin.conf":   controlplane.AdminConfig(c.Name, cr),
+		configDir + "/kubelet.conf": cr.KubeletConfig(node),
 	}
 	for name, path := range map[string]string{
 		"setup.sh": configDir + "/setup.sh", "systemctl.sh": configDir + "/systemctl.sh", "kubelet.yaml": configDir + "/kubelet.yaml",
@@ -122,13 +124,14 @@ func (l *Lab) prepareNode(ctx context.Context, c Cluster, node string, cr *crede
 			"--kubeconfig-file=" + configDir + "/admin.conf", "--net-config-path=" + configDir + "/flannel.json"})
 	}
 	if node == c.Nodes[0] {
-		services = append(services, controlPlane(v)...)
-		for name, pair := range map[string]keyPair{"apiserver": cr.API, "admin": cr.Admin, "sa": cr.SA} {
-			files[configDir+"/pki/"+name+".crt"], files[configDir+"/pki/"+name+".key"] = pair.Cert, pair.Key
+		services = append(services, controlplane.Commands(v.Address, configDir, "/var/lib/etcd")...)
+		for name, text := range cr.Files() {
+			files[configDir+"/"+name] = text
 		}
 	}
 	for _, argv := range services {
-		files[configDir+"/services/"+argv[0]] = "export NODE_NAME=" + node + "\nexec " + strings.Join(argv, " ") + "\n" // flanneld has no flag for it
+		// flanneld has no flag for the node's name.
+		files[configDir+"/services/"+argv[0]] = "export NODE_NAME=" + node + "\nexec '" + strings.Join(argv, "' '") + "'\n"
 	}
 	// The site's /etc is a private copy of the host's, which may belong to a cluster of its own.
 	if _, err := l.On(ctx, node, "rm", "-rf", configDir, "/etc/cni", "/etc/containerd"); err != nil {
@@ -153,26 +156,6 @@ func nodeServices(v values, proxyMode string) [][]string {
 		// The size of the conntrack table belongs to the whole machine.
 		{Proxy, "--kubeconfig=" + configDir + "/admin.conf", "--proxy-mode=" + proxyMode, "--cluster-cidr=" + v.PodCIDR.String(),
 			"--conntrack-max-per-core=0", "--oom-score-adj=0"},
-	}
-}
-
-// controlPlane returns the command lines of a cluster's first node.
-func controlPlane(v values) [][]string {
-	const pki = configDir + "/pki/"
-	client := []string{"--kubeconfig=" + configDir + "/admin.conf", "--leader-elect=false", "--secure-port=0", "--kube-api-qps=200", "--kube-api-burst=400"}
-	return [][]string{
-		{Etcd, "--data-dir=/var/lib/etcd", "--unsafe-no-fsync", "--log-level=error", "--heartbeat-interval=200", "--election-timeout=1000"},
-		{APIServer, "--etcd-servers=http://127.0.0.1:2379", "--advertise-address=" + v.Address.String(), "--service-cluster-ip-range=" + serviceCIDR,
-			"--client-ca-file=" + pki + "ca.crt", "--tls-cert-file=" + pki + "apiserver.crt", "--tls-private-key-file=" + pki + "apiserver.key",
-			"--kubelet-client-certificate=" + pki + "admin.crt", "--kubelet-client-key=" + pki + "admin.key", "--kubelet-preferred-address-types=InternalIP",
-			"--service-account-issuer=https://kubernetes.default.svc.cluster.local",
-			"--service-account-key-file=" + pki + "sa.key", "--service-account-signing-key-file=" + pki + "sa.key",
-			"--authorization-mode=Node,RBAC", "--enable-admission-plugins=NodeRestriction", "--allow-privileged",
-			"--enable-priority-and-fairness=false", "--profiling=false"},
-		append([]string{ControllerManager, "--root-ca-file=" + pki + "ca.crt", "--service-account-private-key-file=" + pki + "sa.key",
-			"--node-monitor-period=2s",
-			"'--controllers=*,-cronjob,-horizontalpodautoscaling,-ttl,-csrapproving,-csrcleaner,-csrsigning,-replicationcontroller,-attachdetach'"}, client...),
-		append([]string{Scheduler}, client...),
 	}
 }
 

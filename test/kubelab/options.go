@@ -11,13 +11,13 @@ import (
 	"slices"
 	"time"
 
+	"github.com/drover-mesh/drover/test/internal/controlplane"
 	"github.com/drover-mesh/drover/test/lab"
 )
 
 // All clusters use the same Service network.
 const (
-	serviceCIDR = "10.96.0.0/16"
-	apiService  = "10.96.0.1"
+	serviceCIDR = controlplane.ServiceCIDR
 	dnsService  = "10.96.0.10"
 )
 

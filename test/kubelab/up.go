@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/drover-mesh/drover/test/internal/controlplane"
 	"github.com/drover-mesh/drover/test/lab"
 )
 
@@ -71,20 +72,20 @@ func serialize(progress func(string)) func(string) {
 }
 
 func (l *Lab) build(ctx context.Context, o Options, progress func(string)) error {
-	var admins []login
+	var credentials []*controlplane.Credentials
 	for _, c := range l.plan.Clusters {
 		site, err := l.Site(c.Nodes[0])
 		if err != nil {
 			return err
 		}
-		cr, err := newCredentials(c, site.Address)
+		cr, err := controlplane.NewCredentials(c.Name, site.Address, c.Nodes...)
 		if err != nil {
 			return err
 		}
-		admins = append(admins, login{cr, cr.Admin})
+		credentials = append(credentials, cr)
 	}
 	for _, c := range l.plan.Clusters {
-		if err := l.writeFiles(lab.ClientSite, 0o600, map[string]string{adminKubeconfig(c.Name): kubeconfig(c.Name, admins...)}); err != nil {
+		if err := l.writeFiles(lab.ClientSite, 0o600, map[string]string{adminKubeconfig(c.Name): controlplane.AdminConfig(c.Name, credentials...)}); err != nil {
 			return err
 		}
 	}
@@ -92,7 +93,7 @@ func (l *Lab) build(ctx context.Context, o Options, progress func(string)) error
 	group, groupCtx := errgroup.WithContext(ctx)
 	for i, c := range l.plan.Clusters {
 		group.Go(func() error {
-			if err := l.startCluster(groupCtx, c, admins[i].credentials, images, progress); err != nil {
+			if err := l.startCluster(groupCtx, c, credentials[i], images, progress); err != nil {
 				return fmt.Errorf("cluster %s: %w", c.Name, err)
 			}
 			return nil
@@ -109,7 +110,7 @@ func (l *Lab) build(ctx context.Context, o Options, progress func(string)) error
 	return l.save()
 }
 
-func (l *Lab) startCluster(ctx context.Context, c Cluster, cr *credentials, images func() ([]byte, error), progress func(string)) error {
+func (l *Lab) startCluster(ctx context.Context, c Cluster, cr *controlplane.Credentials, images func() ([]byte, error), progress func(string)) error {
 	for _, node := range c.Nodes {
 		if err := l.prepareNode(ctx, c, node, cr); err != nil {
 			return err
@@ -134,7 +135,7 @@ func (l *Lab) startCluster(ctx context.Context, c Cluster, cr *credentials, imag
 	if err := Retry(ctx, func() error { _, err := l.Get(ctx, c.Name, "/readyz"); return err }); err != nil {
 		return l.withLogs(err, first, Etcd, APIServer)
 	}
-	progress(fmt.Sprintf("cluster %s: the API server is up at %s", c.Name, cr.server))
+	progress(fmt.Sprintf("cluster %s: the API server is up at %s", c.Name, cr.Server))
 	if err := l.Systemctl(ctx, first, "start", ControllerManager, Scheduler); err != nil {
 		return err
 	}

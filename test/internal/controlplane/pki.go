@@ -1,4 +1,4 @@
-package kubelab
+package controlplane
 
 import (
 	"crypto/ecdsa"
@@ -18,19 +18,21 @@ import (
 // keyPair is a certificate and its key, in PEM.
 type keyPair struct{ Cert, Key string }
 
-// credentials are the certificates of one cluster.
-type credentials struct {
+// Credentials are the certificates of one cluster.
+type Credentials struct {
 	cluster            string
-	server             string // URL
-	CA, API, Admin, SA keyPair
+	Server             string // URL
+	ca, api, admin, sa keyPair
 	kubelets           map[string]keyPair
 }
 
-func apiURL(address netip.Addr) string { return fmt.Sprintf("https://%s:6443", address) }
+// URL is that of the API server at an address.
+func URL(address netip.Addr) string { return fmt.Sprintf("https://%s:6443", address) }
 
-func newCredentials(c Cluster, api netip.Addr) (*credentials, error) {
-	cr := &credentials{cluster: c.Name, server: apiURL(api), kubelets: map[string]keyPair{}}
-	ca := &x509.Certificate{Subject: pkix.Name{CommonName: c.Name}, IsCA: true, KeyUsage: x509.KeyUsageCertSign}
+// NewCredentials creates a CA, and certificates for an API server at that address, its administrator and its nodes.
+func NewCredentials(cluster string, api netip.Addr, nodes ...string) (*Credentials, error) {
+	cr := &Credentials{cluster: cluster, Server: URL(api), kubelets: map[string]keyPair{}}
+	ca := &x509.Certificate{Subject: pkix.Name{CommonName: cluster}, IsCA: true, KeyUsage: x509.KeyUsageCertSign}
 	var caKey *ecdsa.PrivateKey
 	var err error
 	issue := func(cert *x509.Certificate) (pair keyPair) {
@@ -45,19 +47,19 @@ func newCredentials(c Cluster, api netip.Addr) (*credentials, error) {
 	user := func(name, group string) keyPair {
 		return issue(&x509.Certificate{Subject: pkix.Name{CommonName: name, Organization: []string{group}}})
 	}
-	cr.CA = issue(ca)
-	cr.API = issue(&x509.Certificate{
+	cr.ca = issue(ca)
+	cr.api = issue(&x509.Certificate{
 		Subject:     pkix.Name{CommonName: "kube-apiserver"},
 		DNSNames:    []string{"kubernetes", "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc.cluster.local"},
 		IPAddresses: []net.IP{api.AsSlice(), net.ParseIP(apiService)},
 	})
-	cr.Admin = user("admin", "system:masters")
-	cr.SA = user("service-accounts", "none") // only the key is used
-	for _, node := range c.Nodes {
+	cr.admin = user("admin", "system:masters")
+	cr.sa = user("service-accounts", "none") // only the key is used
+	for _, node := range nodes {
 		cr.kubelets[node] = user("system:node:"+node, "system:nodes")
 	}
 	if err != nil {
-		return nil, fmt.Errorf("creating the certificates of cluster %s: %w", c.Name, err)
+		return nil, fmt.Errorf("creating the certificates of cluster %s: %w", cluster, err)
 	}
 	return cr, nil
 }
@@ -86,9 +88,35 @@ func sign(cert, issuer *x509.Certificate, issuerKey *ecdsa.PrivateKey) (keyPair,
 	}, key, nil
 }
 
+// CA returns the certificate that signs all others, in PEM.
+func (cr *Credentials) CA() string { return cr.ca.Cert }
+
+// Files returns what [Commands] read, by their paths in its directory.
+func (cr *Credentials) Files() map[string]string {
+	files := map[string]string{"pki/ca.crt": cr.ca.Cert, "admin.conf": AdminConfig(cr.cluster, cr)}
+	for name, pair := range map[string]keyPair{"apiserver": cr.api, "admin": cr.admin, "sa": cr.sa} {
+		files["pki/"+name+".crt"], files["pki/"+name+".key"] = pair.Cert, pair.Key
+	}
+	return files
+}
+
+// KubeletConfig returns the kubeconfig of a node.
+func (cr *Credentials) KubeletConfig(node string) string {
+	return kubeconfig(cr.cluster, login{cr, cr.kubelets[node]})
+}
+
+// AdminConfig returns the kubeconfig of an administrator of all those clusters.
+func AdminConfig(current string, clusters ...*Credentials) string {
+	var logins []login
+	for _, cr := range clusters {
+		logins = append(logins, login{cr, cr.admin})
+	}
+	return kubeconfig(current, logins...)
+}
+
 // login is a user of a cluster.
 type login struct {
-	*credentials
+	*Credentials
 	user keyPair
 }
 
@@ -97,7 +125,7 @@ func kubeconfig(current string, logins ...login) string {
 	encode := func(text string) string { return base64.StdEncoding.EncodeToString([]byte(text)) }
 	var clusters, users, contexts strings.Builder
 	for _, l := range logins {
-		fmt.Fprintf(&clusters, "- name: %q\n  cluster: {server: %q, certificate-authority-data: %s}\n", l.cluster, l.server, encode(l.CA.Cert))
+		fmt.Fprintf(&clusters, "- name: %q\n  cluster: {server: %q, certificate-authority-data: %s}\n", l.cluster, l.Server, encode(l.ca.Cert))
 		fmt.Fprintf(&users, "- name: %q\n  user: {client-certificate-data: %s, client-key-data: %s}\n", l.cluster, encode(l.user.Cert), encode(l.user.Key))
 		fmt.Fprintf(&contexts, "- name: %q\n  context: {cluster: %[1]q, user: %[1]q}\n", l.cluster)
 	}
