@@ -21,6 +21,7 @@ import (
 
 var (
 	allFaultsFlag = flag.Bool("all-faults", false, "TestFaults: inject every fault at every point, which takes hours; select cases with -run")
+	faultPartFlag = flag.String("fault-part", "1/1", "TestFaults: run one of several equal parts of the cases, such as 3/24")
 	faultSeedFlag = flag.Uint64("fault-seed", 1, "TestFaults: the seed of the sample")
 )
 
@@ -126,7 +127,11 @@ func TestFaults(t *testing.T) {
 	if *allFaultsFlag {
 		cases = allFaultCases()
 	}
-	runFaults(t, cases)
+	var part, parts int
+	_, err := fmt.Sscanf(*faultPartFlag, "%d/%d\n", &part, &parts)
+	require.True(t, err == nil && 1 <= part && part <= parts && parts <= len(cases),
+		"-fault-part=%s: write 3/8 for the third of eight parts, with at most %d in all", *faultPartFlag, len(cases))
+	runFaults(t, cases[(part-1)*len(cases)/parts:part*len(cases)/parts])
 }
 
 // runFaults pauses a move, injects a fault, and lets it go on. The pod must keep its state on one of the two nodes, unless its Pod

@@ -136,6 +136,7 @@ func suites(found []goTest) []*suite {
 		},
 		{name: "fuzz", commands: fuzzCommands(found)},
 		{name: "crash", needs: "crash-program", commands: crashCommands()},
+		{name: "kubernetes-faults", needs: "lab-kubernetes", commands: kubernetesFaultCommands()},
 		{name: "life", needs: "crash-program", commands: lifeCommands()},
 		{name: "soak", commands: []command{{"soak", "make soak MINUTES=10"}}},
 	}
@@ -175,6 +176,16 @@ func fuzzCommands(found []goTest) (commands []command) {
 func crashCommands() (commands []command) {
 	for _, point := range scenario.Points() {
 		commands = append(commands, command{point, fmt.Sprintf("build/crash -only '%s x' -logs build/crash-logs", point)})
+	}
+	return commands
+}
+
+// kubernetesFaultCommands divide all cases of TestFaults, so that they can be sharded and resumed. Each part starts a lab.
+func kubernetesFaultCommands() (commands []command) {
+	const parts = 36
+	for part := 1; part <= parts; part++ {
+		commands = append(commands, command{fmt.Sprint("part-", part), fmt.Sprintf(
+			"${GO:-go} test -tags=kubernetes -vet=off -count=1 -v -timeout=0 ./%s -run='^TestFaults$' -all-faults -fault-part=%d/%d", kubernetesDir, part, parts)})
 	}
 	return commands
 }
