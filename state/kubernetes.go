@@ -24,10 +24,13 @@ type KubernetesNode struct {
 	ClusterUID string `json:"clusterUID,omitempty"`
 	// Name is the name of the Node object.
 	Name string `json:"name,omitempty"`
-	// ClusterCIDRs are the networks from which the cluster gives addresses to pods.
+	// ClusterCIDRs are the networks from which the cluster gives addresses to pods that can move.
 	ClusterCIDRs []netip.Prefix `json:"clusterCIDRs,omitempty"`
 	// PodCIDRs are this node's part of them. It is empty if the cluster's CNI doesn't divide them by node.
 	PodCIDRs []netip.Prefix `json:"podCIDRs,omitempty"`
+	// SharedCIDR, if set, is the network of the cluster's other pods, which other clusters may have too. ClusterCIDRs and PodCIDRs
+	// then have one network each, and a node has the same part of both.
+	SharedCIDR netip.Prefix `json:"sharedCIDR,omitzero"`
 	// APIService is where the cluster's pods find its API server, and APIEndpoints is where that Service leads.
 	APIService   netip.AddrPort   `json:"apiService,omitzero"`
 	APIEndpoints []netip.AddrPort `json:"apiEndpoints,omitempty"`
@@ -69,7 +72,12 @@ type JoinCluster struct {
 // Kind implements [Command].
 func (JoinCluster) Kind() Kind { return KindJoinCluster }
 
-func (JoinCluster) requires() (FeatureLevel, string) { return LevelKubernetes, "a Kubernetes node" }
+func (c JoinCluster) requires() (FeatureLevel, string) {
+	if c.Kubernetes.SharedCIDR != (netip.Prefix{}) {
+		return LevelSharedNetworks, "cluster.movableCIDR"
+	}
+	return LevelKubernetes, "a Kubernetes node"
+}
 
 func (c JoinCluster) apply(m *Machine) Result {
 	n, ok := table.Get(m.t.nodes, c.Node)
@@ -91,6 +99,11 @@ func (c JoinCluster) apply(m *Machine) Result {
 func (v View) AdmitsCluster(node string, k KubernetesNode) Result {
 	if reason := k.refusal(); reason != "" {
 		return refused("node %s: %s", node, reason)
+	}
+	if v.t.level >= LevelSharedNetworks || k.SharedCIDR.IsValid() {
+		if r := v.admitShared(node, k); !r.OK {
+			return r
+		}
 	}
 	const fix = "a moved pod keeps its address, so each cluster needs a pod network of its own"
 	if a, b, ok := overlap(k.ClusterCIDRs, []netip.Prefix{v.t.podCIDR}); ok {
@@ -130,7 +143,7 @@ func (k KubernetesNode) refusal() string {
 			return fmt.Sprintf("its pod network %s is outside the pod networks %v of its cluster", p, k.ClusterCIDRs)
 		}
 	}
-	return ""
+	return k.sharedRefusal()
 }
 
 func overlap(these, those []netip.Prefix) (a, b netip.Prefix, found bool) {
@@ -213,6 +226,8 @@ func (c AdoptPod) refusal(m *Machine) string {
 		return fmt.Sprintf("it has %d containers: want 1 to %d", len(c.Containers), maxContainers)
 	case !slices.ContainsFunc(k.ClusterCIDRs, func(p netip.Prefix) bool { return p.Contains(c.Addr) }):
 		return fmt.Sprintf("its address %s is outside the pod networks %v of cluster %s", c.Addr, k.ClusterCIDRs, k.Cluster)
+	case m.View().isShared(c.Addr):
+		return fmt.Sprintf("its address %s is in a network that clusters may share", c.Addr)
 	case !encodable(c.Created):
 		return "its time of creation is not within the years 0 to 9999"
 	}

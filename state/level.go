@@ -36,9 +36,11 @@ const (
 	LevelCopies FeatureLevel = 8
 	// LevelWorkloads makes updates, placement, endpoints and limits follow Kubernetes, and adds [ObjectNamespace] and [ObjectBudget].
 	LevelWorkloads FeatureLevel = 9
+	// LevelSharedNetworks adds [KubernetesNode.SharedCIDR].
+	LevelSharedNetworks FeatureLevel = 10
 
 	// MaxFeatureLevel is the highest level that this build understands. A command's result must never depend on it.
-	MaxFeatureLevel = LevelWorkloads
+	MaxFeatureLevel = LevelSharedNetworks
 )
 
 // levelMark precedes the level at the end of [Node.Version]. Agents of the first release reject unknown fields but accept any version,

@@ -154,7 +154,7 @@ func (n Node) checkOutside(ranges []netip.Prefix) (reason string) {
 		if p.Contains(n.Addr.Addr().Unmap()) || p.Contains(n.Gossip.Addr().Unmap()) {
 			return fmt.Sprintf("the range %s for Services contains the address of node %s", p, n.Name)
 		}
-		if k := n.Kubernetes; k != nil && slices.ContainsFunc(k.ClusterCIDRs, p.Overlaps) {
+		if k := n.Kubernetes; k != nil && slices.ContainsFunc(k.networks(), p.Overlaps) {
 			return fmt.Sprintf("the range %s for Services overlaps the pod network of cluster %s", p, k.Cluster)
 		}
 	}

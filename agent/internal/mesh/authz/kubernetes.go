@@ -50,7 +50,8 @@ func mayJoinCluster(v state.View, node string, c state.JoinCluster) error {
 	if clusterOf(v, node) != c.Kubernetes.Cluster {
 		return fmt.Errorf("%s did not join as a node of cluster %.64q", node, c.Kubernetes.Cluster)
 	}
-	if n, _ := v.Node(node); n.Kubernetes != nil && !n.Cordoned && !slices.Equal(n.Kubernetes.ClusterCIDRs, c.Kubernetes.ClusterCIDRs) {
+	if n, _ := v.Node(node); n.Kubernetes != nil && !n.Cordoned &&
+		(!slices.Equal(n.Kubernetes.ClusterCIDRs, c.Kubernetes.ClusterCIDRs) || n.Kubernetes.SharedCIDR != c.Kubernetes.SharedCIDR) {
 		return fmt.Errorf("%s can't change its cluster's pod networks: undo that, or run drover node cordon for it on a server", node)
 	}
 	return speaksFor(node, c.Node)

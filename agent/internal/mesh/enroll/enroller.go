@@ -165,7 +165,7 @@ func (e *Enroller) admitsCluster(token string, hash state.Digest, node string, k
 	if t, ok := v.Token(token); !ok || t.Hash != hash {
 		return nil
 	}
-	for _, r := range []state.Result{v.Gate(state.JoinCluster{}), v.AdmitsCluster(node, k)} {
+	for _, r := range []state.Result{v.Gate(state.JoinCluster{Kubernetes: k}), v.AdmitsCluster(node, k)} {
 		if !r.OK {
 			return api.Errorf(api.FailedPrecondition, "", "%s", r.Reason).WithCure(r.Cure)
 		}

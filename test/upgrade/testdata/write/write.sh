@@ -11,9 +11,10 @@
 #        write.sh COMMIT placement  the same of feature level 7
 #        write.sh COMMIT copies     the same of feature level 8
 #        write.sh COMMIT workloads  the same of feature level 9
+#        write.sh COMMIT sharing    the same of feature level 10
 #        write.sh COMMIT kubernetes the files of a Kubernetes node
 set -euo pipefail
-commit=${1:?usage: write.sh COMMIT [journal|image|levels|objects|network|trust|placement|copies|workloads|kubernetes]}
+commit=${1:?usage: write.sh COMMIT [journal|image|levels|objects|network|trust|placement|copies|workloads|sharing|kubernetes]}
 . "$(dirname "$0")/common.sh"
 
 # add_fill DIR adds the function fill to a writer.
@@ -28,7 +29,7 @@ if [ "${2-}" = image ]; then
 	pack image "$scratch/image"
 	exit 0
 fi
-if [[ ${2-} =~ ^(levels|objects|network|trust|placement|copies|workloads)$ ]]; then
+if [[ ${2-} =~ ^(levels|objects|network|trust|placement|copies|workloads|sharing)$ ]]; then
 	cp -r "$here/$2" "$scratch/tree/cmd/"
 	cp "$here"/stores/{history,must}.go "$scratch/tree/cmd/$2/"
 	add_fill "cmd/$2"
