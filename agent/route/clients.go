@@ -50,7 +50,8 @@ func (r *Router) reconcileClients(x index) {
 // setClients checks on every call that the table exists, because reloading a host's firewall often flushes the whole ruleset.
 func (r *Router) setClients(x index) error {
 	now := r.clients
-	next := clients{known: true, cidr6: x.cidr6, ports: x.ports, tracking: x.tracking, kube: clusters{all: x.clusters.all, own: x.clusters.own}}
+	next := clients{known: true, cidr6: x.cidr6, ports: x.ports, tracking: x.tracking}
+	next.kube = clusters{all: x.clusters.all, own: x.clusters.own, sharing: sharing{self: x.clusters.sharing.self}}
 	same := now.known && now.cidr6 == next.cidr6 && slices.Equal(now.ports, next.ports) && reflect.DeepEqual(now.kube, next.kube) &&
 		reflect.DeepEqual(now.tracking, next.tracking)
 	if same && (now.again.IsZero() || time.Now().Before(now.again)) {

@@ -44,11 +44,12 @@ func (r *Router) setClusterFilter(c clusters, overlay int) error {
 	if len(c.own) == 0 && r.clusterFilter.overlay == 0 {
 		return nil
 	}
-	conn, err := nftables.New(nftables.WithNetNSFd(int(r.ns)))
+	change, err := nft.Edit(int(r.ns), clustersTable().Name) // its buffers hold the rules for many nodes
 	if err != nil {
 		return err
 	}
-	f, next := filter{nft.Change{Conn: conn, Table: clustersTable()}}, clusterFilter{c, overlay}
+	change.Table = clustersTable()
+	f, conn, next := filter{change}, change.Conn, clusterFilter{c, overlay}
 	if reflect.DeepEqual(next, r.clusterFilter) {
 		if _, err := conn.ListTableOfFamily(f.Table.Name, f.Table.Family); err == nil {
 			return nil
@@ -69,14 +70,20 @@ func (r *Router) setClusterFilter(c clusters, overlay int) error {
 
 func (r *Router) addClusterRules(f filter, c clusters, overlay int) error {
 	all, err1 := f.networks("clusters", c.all)
-	pods, err2 := f.networks("pods", outermost(append(slices.Clone(c.all), r.cfg.PodCIDR)))
+	s := c.sharing
+	fixed := append(fixedNetworks(s.self), fixedNetworks(s.siblings...)...)
+	pods, err2 := f.networks("pods", outermost(slices.Concat(c.all, fixed, []netip.Prefix{r.cfg.PodCIDR})))
 	node, err3 := f.networks("node", c.node)
-	f.addReturns(all, node)
+	again := f.Chain("again", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityRaw, 0)
+	err4 := f.addStrangers(again, s.strangers)
+	f.addReturns(again, all, node)
 	f.addHomes(c.homes)
-	f.addSourceNAT(pods, r.cfg.Underlay)
+	if s.on() {
+		f.dropRedirects(node)
+	}
 	f.remapOnce(addressIn(ipv4Source, pods))
 	peers := slices.Compact(slices.SortedFunc(maps.Values(c.via), netip.Addr.Compare))
-	return errors.Join(err1, err2, err3, f.addAnchors(peers, overlay), f.addPause())
+	return errors.Join(err1, err2, err3, err4, f.addSourceNAT(all, pods, r.cfg.Underlay, s), f.addAnchors(peers, overlay, len(fixed)+len(s.strangers) > 0), f.addPause())
 }
 
 // addReturns adds these rules:
@@ -92,12 +99,11 @@ func (r *Router) addClusterRules(f filter, c clusters, overlay int) error {
 //
 // "again" matches packets that left this node and return, because the pod is moving here. Tracked twice, they would get another
 // port. "halves" is for connections of which this node sees one direction: kube-proxy drops invalid packets.
-func (f filter) addReturns(all, node *nftables.Set) {
+func (f filter) addReturns(again *nftables.Chain, all, node *nftables.Set) {
 	arrives, notrack := slices.Concat(overlay(expr.CmpOpEq), addressIn(ipv4Destination, all)), []expr.Any{&expr.Notrack{}}
 	sourceBy := func(op expr.CmpOp, device []byte) []expr.Any {
 		return []expr.Any{&expr.Fib{Register: 1, FlagSADDR: true, ResultOIFNAME: true}, &expr.Cmp{Op: op, Register: 1, Data: device}}
 	}
-	again := f.Chain("again", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityRaw, 0)
 	f.Rule(again, arrives, []expr.Any{
 		&expr.Fib{Register: 1, FlagSADDR: true, ResultADDRTYPE: true}, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: word(unix.RTN_LOCAL)},
 	}, notrack)
@@ -113,15 +119,23 @@ func (f filter) addReturns(all, node *nftables.Set) {
 //	  iifname "drv*" dup to ct mark map @nodes device "drover-vx" drop
 //	}
 //
-// A packet mark and routing rules would need bits that no CNI uses, and a routing table for each node.
-func (f filter) addAnchors(peers []netip.Addr, overlay int) error {
+// A packet mark and routing rules would need bits that no CNI uses, and a routing table for each node. withNAT is for meshes in
+// which connections through Services have anchors too. The chain then follows destination NAT.
+func (f filter) addAnchors(peers []netip.Addr, overlay int, withNAT bool) error {
 	nodes := anchorsMap(f.Table)
 	var elements []nftables.SetElement
 	for _, underlay := range peers {
 		elements = append(elements, nftables.SetElement{Key: word(binary.BigEndian.Uint32(underlay.AsSlice())), Val: underlay.AsSlice()})
 	}
 	err := f.Conn.AddSet(nodes, elements)
-	f.Rule(f.Chain("anchors", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityMangle, 0), nft.InputPrefix(vethPrefix), []expr.Any{
+	var chain *nftables.Chain
+	if withNAT {
+		chain = f.Chain("anchors", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityNATDest, -10)
+		f.addRemapping(chain, nodes)
+	} else {
+		chain = f.Chain("anchors", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityMangle, 0)
+	}
+	f.Rule(chain, nft.InputPrefix(vethPrefix), []expr.Any{
 		&expr.Ct{Key: expr.CtKeyMARK, Register: 1},
 		&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: nodes.Name, SetID: nodes.ID},
 		&expr.Immediate{Register: 2, Data: word(uint32(overlay))},
@@ -177,10 +191,9 @@ func (f filter) addHomes(homes []ClusterNode) {
 //	chain outside { type nat hook postrouting priority srcnat + 10
 //	  iifname "drv*" masquerade
 //	}
-func (f filter) addSourceNAT(pods *nftables.Set, node netip.Addr) {
-	leaves := func(op expr.CmpOp, device []byte) []expr.Any {
-		return []expr.Any{&expr.Meta{Key: expr.MetaKeyOIFNAME, Register: 1}, &expr.Cmp{Op: op, Register: 1, Data: device}}
-	}
+//
+// If the cluster shares its network, its rules know no movable pod. So those that have not moved are treated alike, by their addresses.
+func (f filter) addSourceNAT(all, pods *nftables.Set, node netip.Addr, s sharing) (err error) {
 	masked := func(mask uint32, then expr.Any) []expr.Any {
 		return []expr.Any{&expr.Meta{Key: expr.MetaKeyMARK, Register: 1}, &expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 4, Mask: word(mask), Xor: word(0)}, then}
 	}
@@ -190,23 +203,37 @@ func (f filter) addSourceNAT(pods *nftables.Set, node netip.Addr) {
 	unchanged := f.Conn.AddChain(&nftables.Chain{Name: "unchanged", Table: f.Table})
 	f.keepPorts(unchanged, nft.HeaderOf(node))
 	f.Rule(unchanged, []expr.Any{loadAddress(ipv4Source), &expr.NAT{Type: expr.NATTypeSourceNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: 1}})
-	keep := slices.Concat(unmark, []expr.Any{&expr.Verdict{Kind: expr.VerdictGoto, Chain: unchanged.Name}})
+	keep := slices.Concat(unmark, goTo(unchanged))
 
 	mesh := f.Conn.AddChain(&nftables.Chain{Name: "mesh", Table: f.Table})
-	f.Rule(mesh, nft.InputPrefix(vethPrefix), leaves(expr.CmpOpNeq, []byte(vethPrefix)), keep)
+	f.Rule(mesh, nft.InputPrefix(vethPrefix), leavesBy(expr.CmpOpNeq, []byte(vethPrefix)), keep)
+	if s.on() {
+		var toAnother []expr.Any
+		toAnother, err = f.toAnother(all)
+		f.Rule(mesh, toAnother, keep)
+	}
 	f.Rule(mesh, masked(masqueradeMark, &expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: word(0)}), toNode)
-	f.Rule(mesh, overlay(expr.CmpOpNeq), leaves(expr.CmpOpEq, nft.DeviceName(Device)),
+	f.Rule(mesh, overlay(expr.CmpOpNeq), leavesBy(expr.CmpOpEq, nft.DeviceName(Device)),
 		[]expr.Any{loadAddress(ipv4Source), &expr.Lookup{SourceRegister: 1, SetName: pods.Name, SetID: pods.ID, Invert: true}}, toNode)
+	if s.on() {
+		err = errors.Join(err, f.addAliases(mesh, s))
+	}
 	f.Rule(mesh, keep)
 
 	sources := f.Chain("sources", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource, 2)
-	inMesh := []expr.Any{&expr.Verdict{Kind: expr.VerdictGoto, Chain: mesh.Name}}
-	f.Rule(sources, leaves(expr.CmpOpEq, nft.DeviceName(Device)), inMesh)
-	f.Rule(sources, leaves(expr.CmpOpEq, []byte(vethPrefix)), inMesh)
+	inMesh := goTo(mesh)
+	f.Rule(sources, leavesBy(expr.CmpOpEq, nft.DeviceName(Device)), inMesh)
+	f.Rule(sources, leavesBy(expr.CmpOpEq, []byte(vethPrefix)), inMesh)
 	f.Rule(sources, overlay(expr.CmpOpEq), nft.Status(nft.StatusDNAT, expr.CmpOpEq), inMesh)
 	f.Rule(sources, nft.InputPrefix(vethPrefix), addressIn(ipv4Destination, pods), inMesh)
 	outside := f.Chain("outside", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource, -10)
 	f.Rule(outside, nft.InputPrefix(vethPrefix), []expr.Any{&expr.Masq{}})
+	if s.on() {
+		f.Rule(sources, goesTo(s.self.movable), inMesh)
+		f.Rule(sources, comesFrom(s.self.movable), addressIn(ipv4Destination, pods), inMesh)
+		f.Rule(outside, comesFrom(s.self.movable), []expr.Any{&expr.Masq{}})
+	}
+	return err
 }
 
 // addPause adds this rule to the hooks prerouting and output:
@@ -267,10 +294,11 @@ func (r *Router) unmasquerade(addr netip.Addr) error {
 // admitClusters adds these rules to the chain that filters what leaves the overlay. A plain host needs none.
 //
 //	iifname "drover-vx" ip daddr @clusters oifname { "drv*", "drover-vx" } accept
+//	iifname "drover-vx" ip daddr MOVABLE accept
 //	iifname "drover-vx" ip saddr @clusters ip daddr @own accept
 //	iifname "drover-vx" ip saddr @clusters ct state { established, related } accept
 //
-// They admit packets for moved pods, from moved pods to this cluster's pods, and of connections that have their anchor here.
+// They admit packets for moved and movable pods, from moved pods to this cluster's pods, and of connections that have their anchor here.
 func (f filter) admitClusters(answers *nftables.Chain, c clusters) error {
 	if len(c.own) == 0 {
 		return nil
@@ -279,8 +307,10 @@ func (f filter) admitClusters(answers *nftables.Chain, c clusters) error {
 	own, err2 := f.networks("own", c.own)
 	arrives := slices.Concat(nft.HeaderOf(c.own[0].Addr()).Family(), overlay(expr.CmpOpEq))
 	for _, device := range [][]byte{[]byte(vethPrefix), nft.DeviceName(Device)} {
-		leaves := []expr.Any{&expr.Meta{Key: expr.MetaKeyOIFNAME, Register: 1}, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: device}}
-		f.Rule(answers, arrives, addressIn(ipv4Destination, all), leaves, nft.Accept())
+		f.Rule(answers, arrives, addressIn(ipv4Destination, all), leavesBy(expr.CmpOpEq, device), nft.Accept())
+	}
+	if c.sharing.on() {
+		f.Rule(answers, arrives, goesTo(c.sharing.self.movable), nft.Accept())
 	}
 	f.Rule(answers, arrives, addressIn(ipv4Source, all), addressIn(ipv4Destination, own), nft.Accept())
 	f.Rule(answers, arrives, addressIn(ipv4Source, all), nft.Tracked(expr.CtKeySTATE, expr.CtStateBitESTABLISHED|expr.CtStateBitRELATED, expr.CmpOpNeq), nft.Accept())

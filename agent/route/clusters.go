@@ -19,6 +19,8 @@ type ClusterNode struct {
 	Node, Cluster string
 	// ClusterCIDRs are the cluster's pod networks, and PodCIDRs this node's part of them, if it has one.
 	ClusterCIDRs, PodCIDRs []netip.Prefix
+	// SharedCIDR, if set, is the network of the cluster's pods that can't move. Other clusters may have the same.
+	SharedCIDR netip.Prefix
 	// APIService is where the cluster's pods find its API server, and APIEndpoints is where that Service leads.
 	APIService   netip.AddrPort
 	APIEndpoints []netip.AddrPort
@@ -32,6 +34,8 @@ type clusters struct {
 	// via has the node to which attached pods send their packets for a network. It is empty on a plain host.
 	via   map[netip.Prefix]netip.Addr
 	homes []ClusterNode // one node of each other cluster
+
+	sharing sharing
 }
 
 func (d Desired) clusters(self string, peers map[string]netip.Addr) (c clusters) {
@@ -67,6 +71,7 @@ func (d Desired) clusters(self string, peers map[string]netip.Addr) (c clusters)
 	for _, underlay := range peers {
 		c.via[netip.PrefixFrom(underlay, underlay.BitLen())] = underlay
 	}
+	c.addSharing(own, d.ClusterNodes, peers)
 	return c
 }
 
@@ -95,8 +100,8 @@ func (x index) refuse(addr netip.Addr, h hop) hop {
 	return h
 }
 
-// clusterRules returns the rules for tableClusters. They apply to attached pods, and to the packets that the filter sends to an
-// anchor.
+// clusterRules returns the rule for tableMovable, and those for tableClusters. These apply to attached pods, and to the packets that
+// the filter sends to an anchor.
 func (r *Router) clusterRules() (all []*netlink.Rule) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -107,6 +112,11 @@ func (r *Router) clusterRules() (all []*netlink.Rule) {
 	}
 	if len(r.desired.clusters.own) > 0 {
 		add("", Device)
+	}
+	if s := r.desired.clusters.sharing; s.on() {
+		rule := netlink.NewRule()
+		rule.Table, rule.Src = tableMovable, prefixOf(s.self.movable)
+		all = append(all, rule)
 	}
 	for _, ep := range r.pods {
 		if ep.attached {

@@ -59,9 +59,7 @@ func (f filter) addMasquerade(answers *nftables.Chain, pods netip.Prefix, direct
 		[]expr.Any{loadAddress(ipv4Destination), &expr.Lookup{SourceRegister: 1, SetName: set.Name, SetID: set.ID, Invert: true}})
 	egress := f.Chain("egress", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource, -10)
 	f.Rule(egress, out, nft.InputPrefix(vethPrefix), nft.OpensTCP(), masquerade)
-	f.Rule(egress, out, nft.InputPrefix(vethPrefix), []expr.Any{
-		&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: 1}, &expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: []byte{unix.IPPROTO_TCP}},
-	}, masquerade)
+	f.Rule(egress, out, nft.InputPrefix(vethPrefix), notTCP(), masquerade)
 	f.Rule(egress, out, overlay(expr.CmpOpEq), masquerade)
 	resumes := slices.Concat(nft.Tracked(expr.CtKeySTATE, expr.CtStateBitNEW, expr.CmpOpNeq), overlay(expr.CmpOpEq), out)
 	f.Rule(answers, resumes, continuesTCP(), nft.Accept())
@@ -139,7 +137,7 @@ func (r *Router) setAnchors(x index, overlay int) error {
 	f.addReturning(r.cfg.PodCIDR)
 	f.addLost()
 	f.anchorKeptClients(r.cfg.PodCIDR, next.nodes)
-	if err := errors.Join(f.addAnchors(next.nodes, overlay), conn.Flush()); err != nil {
+	if err := errors.Join(f.addAnchors(next.nodes, overlay, false), conn.Flush()); err != nil {
 		return err
 	}
 	r.anchors = next

@@ -46,7 +46,7 @@ const keptTTL = 255
 //
 // A map would not survive a saved ruleset: the library can't tell nft the byte order of its values.
 func (f filter) anchorKeptClients(pods netip.Prefix, peers []netip.Addr) {
-	const ttlOffset, checksumOffset, sourceMACOffset = 8, 10, 6
+	const ttlOffset, checksumOffset = 8, 10
 	toPods := nft.HeaderOf(pods.Addr()).Destination(expr.CmpOpEq, pods)
 	f.Rule(f.Chain("tell", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityMangle, 0),
 		nft.Mark(conntrack.KeptClient), overlay(expr.CmpOpNeq), nft.Output(expr.CmpOpEq, Device), toPods, []expr.Any{

@@ -22,6 +22,20 @@ func fromOutside(pods netip.Prefix) []expr.Any {
 // overlay compares a packet's input device with the overlay device.
 func overlay(op expr.CmpOp) []expr.Any { return nft.Input(op, Device) }
 
+// leavesBy compares the beginning of the name of a packet's output device.
+func leavesBy(op expr.CmpOp, device []byte) []expr.Any {
+	return []expr.Any{&expr.Meta{Key: expr.MetaKeyOIFNAME, Register: 1}, &expr.Cmp{Op: op, Register: 1, Data: device}}
+}
+
+// original matches the packets of the end that has opened a connection.
+func original() []expr.Any {
+	return []expr.Any{&expr.Ct{Key: expr.CtKeyDIRECTION, Register: 1}, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{0}}}
+}
+
+func notTCP() []expr.Any {
+	return []expr.Any{&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: 1}, &expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: []byte{unix.IPPROTO_TCP}}}
+}
+
 // continuesTCP matches TCP segments without a SYN.
 func continuesTCP() []expr.Any {
 	return append(nft.Protocol(unix.IPPROTO_TCP),

@@ -38,7 +38,6 @@ func (f filter) keepPorts(chain *nftables.Chain, ip nft.Header, match ...[]expr.
 // an entry around a move, it belongs to another connection: one from the same port to the same backend, through a Service.
 func (f filter) remapOnce(fromPod ...[]expr.Any) {
 	chain := f.Chain("remapped", nftables.ChainTypeFilter, nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource, -30)
-	original := []expr.Any{&expr.Ct{Key: expr.CtKeyDIRECTION, Register: 1}, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{0}}}
-	f.Rule(chain, overlay(expr.CmpOpEq), nft.Protocol(unix.IPPROTO_TCP), slices.Concat(fromPod...), original,
+	f.Rule(chain, overlay(expr.CmpOpEq), nft.Protocol(unix.IPPROTO_TCP), slices.Concat(fromPod...), original(),
 		nft.Status(nft.StatusSNAT, expr.CmpOpNeq), nft.Status(nft.StatusDNAT, expr.CmpOpEq), nft.Drop())
 }

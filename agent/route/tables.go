@@ -117,7 +117,7 @@ type routeKey struct {
 
 // pod reports whether the key has the form that setPod uses for pod routes.
 func (k routeKey) pod() bool {
-	return k.table != TablePeers && k.table != tableClusters && k.metric == 0 && k.tos == 0 && k.dst.IsSingleIP()
+	return k.table != TablePeers && k.table != tableClusters && k.table != tableMovable && k.metric == 0 && k.tos == 0 && k.dst.IsSingleIP()
 }
 
 type routes map[routeKey]netlink.Route
@@ -129,7 +129,7 @@ func keyOf(rt *netlink.Route) routeKey {
 
 // kernelRoutes reads our tables, except TableTunnels.
 func (r *Router) kernelRoutes() (routes, error) {
-	return r.routesOf(TableHere, TableMesh, TablePeers, tableClusters)
+	return r.routesOf(TableHere, TableMesh, TablePeers, tableClusters, tableMovable)
 }
 
 func (r *Router) routesOf(tables ...int) (routes, error) {
@@ -177,6 +177,13 @@ func (r *Router) route(table int, dst netip.Addr, h hop) *netlink.Route {
 	return rt
 }
 
+// routeVia is route for a network.
+func (r *Router) routeVia(table int, dst netip.Prefix, h hop) *netlink.Route {
+	rt := r.route(table, dst.Addr(), h)
+	rt.Dst = prefixOf(dst)
+	return rt
+}
+
 func unreachable(table int, dst netip.Prefix) *netlink.Route {
 	return &netlink.Route{Table: table, Dst: prefixOf(dst), Protocol: Protocol, Type: unix.RTN_UNREACHABLE}
 }
@@ -221,10 +228,9 @@ func (r *Router) setFixed(have routes, overlay int, x index) error {
 		}
 	}
 	for network, underlay := range x.clusters.via {
-		rt := r.route(tableClusters, network.Addr(), hop{overlay, underlay})
-		rt.Dst = prefixOf(network)
-		want = append(want, rt)
+		want = append(want, r.routeVia(tableClusters, network, hop{overlay, underlay}))
 	}
+	want = append(want, r.sharingRoutes(x.clusters, overlay)...)
 	for _, network := range x.services {
 		rt := r.route(TableMesh, network.Addr(), hop{device: overlay})
 		rt.Dst, rt.Priority = prefixOf(network), 1 // the priority distinguishes a /32 from a pod route
@@ -306,8 +312,8 @@ func (r *Router) localState(addr netip.Addr) localState {
 }
 
 func (r *Router) removeRoutes() error {
-	have, err := r.routesOf(TableHere, TableMesh, TablePeers, TableTunnels, tableClusters)
-	errs := []error{err}
+	have, err := r.routesOf(TableHere, TableMesh, TablePeers, TableTunnels, tableClusters, tableMovable)
+	errs := []error{err, r.removePluginRoutes()}
 	for _, rt := range have {
 		errs = append(errs, r.drop(&rt))
 	}

@@ -44,7 +44,7 @@ type Carrier struct {
 func (t topology) anchorWarnings(carried []conntrack.Flow, target uint32) (warnings []string) {
 	byAnchor := map[uint32][]conntrack.Flow{}
 	for _, f := range carried {
-		if f.Mark != 0 && f.Mark != target && f.State == conntrack.Established {
+		if f.Mark != 0 && f.Mark != target && f.State == conntrack.Established && !t.anchoredAtPeer(f) {
 			byAnchor[f.Mark] = append(byAnchor[f.Mark], f)
 		}
 	}
@@ -71,7 +71,7 @@ func (c *Carrier) save(uid string, t topology) ([]byte, error) {
 	if t.sockets, err = c.Router.Connections(uid); err != nil {
 		return nil, err
 	}
-	if flows, _ = t.carried(flows); len(flows) > maxFlows {
+	if flows, _ = t.carried(append(flows, t.expired(flows)...)); len(flows) > maxFlows {
 		return nil, tooMany(flows)
 	}
 	var image bytes.Buffer
@@ -126,6 +126,9 @@ func (t topology) entries(image []byte) (essential, tcp, udp []conntrack.Flow, e
 	essential = t.mirrors(flows)
 	for _, f := range flows {
 		switch {
+		case f.Mark == t.self && t.portable(f): // its backend is here
+			f.Mark = 0
+			essential = append(essential, f)
 		case f.Mark == t.self: // the pod is back where this connection's entry has stayed
 		case f.Mark != 0 || t.portable(f):
 			essential = append(essential, f)

@@ -111,7 +111,7 @@ func (c *Carrier) forget(ctx context.Context, uid string, t topology) error {
 	for _, f := range flows {
 		switch _, anchored := t.anchors[f.Mark]; {
 		case f.Passive:
-		case t.anchoredHere(f):
+		case t.anchoredHere(f), t.returns(f):
 			errs = append(errs, c.Table.Delete(mirror(f)))
 		case !anchored && !t.portable(f):
 		case closing()[t.connection(f)]:

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/drover-mesh/drover/agent/internal/preserve"
+	"github.com/drover-mesh/drover/agent/internal/sys/conntrack"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/internal/kube"
 )
@@ -17,7 +18,7 @@ func (c *Carrier) Kubelet() Kubelet { return Kubelet{c} }
 
 func (c *Carrier) topology(m kube.Move) topology { return topologyOf(c.State.View(), c.Node, m.Addr) }
 
-// Check warns of the connections that will depend on another node than the target.
+// Check warns of the connections that will depend on another node than the target, and of peers that have a twin there.
 func (k Kubelet) Check(_ context.Context, m kube.Move, end migrate.Role) (found kube.Findings, err error) {
 	t := k.c.topology(m)
 	flows, err := k.c.Table.Of(m.Addr)
@@ -30,10 +31,12 @@ func (k Kubelet) Check(_ context.Context, m kube.Move, end migrate.Role) (found 
 	var target uint32
 	for _, n := range k.c.State.View().Nodes() {
 		if in := n.Kubernetes; in != nil && m.Target == (kube.Place{Cluster: in.Cluster, Node: in.Name}) {
-			target = anchorOf(n)
+			if target = anchorOf(n); m.CrossesClusters() {
+				found.Warnings = t.twinWarnings(flows, *in)
+			}
 		}
 	}
-	found.Warnings = t.anchorWarnings(flows, target)
+	found.Warnings = append(found.Warnings, t.anchorWarnings(flows, target)...)
 	return found, nil
 }
 
@@ -42,11 +45,17 @@ func (k Kubelet) Begin(_ context.Context, m kube.Move, end migrate.Role) error {
 	if end != migrate.AsTarget {
 		return nil
 	}
-	return k.tidyTarget(k.c.topology(m))
+	return k.tidyTarget(k.c.topology(m), m, conntrack.Table.Add)
 }
 
-func (k Kubelet) tidyTarget(t topology) error {
+// tidyTarget removes stray entries, and changes the mirrors of the connections whose packets return.
+func (k Kubelet) tidyTarget(t topology, m kube.Move, change func(conntrack.Table, conntrack.Flow) error) error {
 	flows, err := k.c.Table.Of(t.addrs...)
+	for _, f := range flows {
+		if m.CrossesClusters() && t.returns(f) {
+			err = errors.Join(err, change(k.c.Table, mirror(f)))
+		}
+	}
 	return errors.Join(unlessUnsupported(err), k.c.forgetStrays(t, flows))
 }
 
@@ -54,7 +63,7 @@ func (k Kubelet) tidyTarget(t topology) error {
 func (k Kubelet) Finish(ctx context.Context, m kube.Move, end migrate.Role, moved bool) error {
 	if end == migrate.AsTarget && moved {
 		t := k.c.topology(m)
-		return errors.Join(k.c.closeAnchored(m.UID, t), k.tidyTarget(t))
+		return errors.Join(k.c.closeAnchored(m.UID, t), k.tidyTarget(t, m, conntrack.Table.Delete))
 	}
 	if (end == migrate.AsSource) != moved {
 		return nil

@@ -41,6 +41,7 @@ type topology struct {
 	anchors map[uint32]string // the names of the nodes that can be anchors
 	routed  []netip.Prefix    // the peers that reach the pod, and that it reaches, wherever it runs
 	local   []netip.Prefix    // the pods of this node
+	sharing []sharingNode
 
 	sockets   map[route.Connection]bool // of the frozen pod; see [route.Router.Connections]
 	oldTarget bool                      // the next node refuses an image with remapped ports or plain TCP flows
@@ -62,6 +63,10 @@ func topologyOf(v state.View, node string, addrs ...netip.Addr) topology {
 				t.self, t.local = anchorOf(n), slices.Clone(k.PodCIDRs)
 			}
 		}
+	}
+	t.sharing = sharingNodes(v, node)
+	for _, n := range t.sharing {
+		t.routed = append(t.routed, n.fixed)
 	}
 	t.routed = slices.Compact(slices.SortedFunc(slices.Values(t.routed), netip.Prefix.Compare))
 	for _, p := range v.PodsAt(node) {
@@ -158,15 +163,20 @@ func (t topology) carry(f conntrack.Flow) (_ conntrack.Flow, needed bool) {
 		return f, false
 	}
 	if t.portable(f) {
-		f.Mark = 0
+		f.Mark = t.peersNode(f)
 		return f, true
 	}
 	sent := t.sent(f)
 	opened, peer := sent == f.Orig, sent.Dst.Addr()
-	switch _, anchored := t.anchors[f.Mark]; {
+	_, anchored := t.anchors[f.Mark]
+	switch peersNode := t.peersNode(f); {
 	case anchored && !f.NAT():
-	case t.anchoredHere(f):
+	case t.anchoredHere(f), peersNode != 0 && f.NAT():
 		f.Mark = t.self
+	case peersNode != 0:
+		f.Mark = peersNode
+	case t.mayBeAliased(f):
+		f.Mark = 0
 	case open && t.direct(f) && !t.oldTarget: // its entry keeps a connection through a Service from taking the same ports
 		f.Mark = 0
 	case t.host && (f.Protocol != unix.IPPROTO_UDP || t.foreign(f) || peer.IsLinkLocalUnicast()):
@@ -224,8 +234,8 @@ func (t topology) parse(data []byte) (all []conntrack.Flow, err error) {
 			return nil, fmt.Errorf("reading the list of connections: %w", err)
 		}
 		_, anchored := t.anchors[f.Mark]
-		plain := (anchored || f.Mark == 0 && (t.direct(f) || t.host && f.Protocol == unix.IPPROTO_UDP)) && !f.NAT() && t.isPod(t.sent(f).Src)
-		if !f.Valid() || f.State >= conntrack.TimeWait || !plain && (f.Mark != 0 || !t.portable(f)) {
+		plain := (anchored || f.Mark == 0 && (t.direct(f) || t.mayBeAliased(f) || t.host && f.Protocol == unix.IPPROTO_UDP)) && !f.NAT() && t.isPod(t.sent(f).Src)
+		if !f.Valid() || f.State >= conntrack.TimeWait || !plain && (f.Mark != 0 && f.Mark != t.peersNode(f) || !t.portable(f)) {
 			return nil, fmt.Errorf("the connection from %v to %v is not one of the pod's", f.Orig.Src, f.Orig.Dst)
 		}
 		if f.Timeout = min(f.Timeout, maxTimeout); f.State <= conntrack.Established { // frequent moves must not keep closed ones alive

@@ -19,19 +19,23 @@ import (
 var testPod = netip.MustParseAddr("10.244.1.5")
 
 // testMesh has the clusters east, with ams and nyc, and west, with fra.
-func testMesh(t testing.TB) *agenttest.Instant {
+func testMesh(t testing.TB) *agenttest.Instant { return meshSharing(t, netip.Prefix{}) }
+
+// meshSharing is testMesh with that network for the fixed pods of both clusters.
+func meshSharing(t testing.TB, shared netip.Prefix) *agenttest.Instant {
 	commands := []state.Command{state.SetMesh{PodCIDR: netip.MustParsePrefix("10.88.0.0/16")}}
 	var joins []state.Command
 	for i, n := range [][3]string{{"ams", "east", "10.244.1.0/24"}, {"nyc", "east", "10.244.2.0/24"}, {"fra", "west", "10.245.1.0/24"}} {
 		own := netip.MustParsePrefix(n[2])
 		addr := netip.MustParseAddrPort(fmt.Sprintf("10.77.%d.1:7400", i+1))
-		commands = append(commands, state.RegisterNode{Node: state.Node{Name: n[0], Site: n[0], Addr: addr, Version: state.VersionWithLevel("v1", state.LevelKubernetes)}})
+		commands = append(commands, state.RegisterNode{Node: state.Node{Name: n[0], Site: n[0], Addr: addr, Version: state.VersionWithLevel("v1", state.LevelSharedNetworks)}})
 		joins = append(joins, state.JoinCluster{Node: n[0], Kubernetes: state.KubernetesNode{
 			Cluster: n[1], ClusterUID: n[1], Name: n[0], ClusterCIDRs: []netip.Prefix{netip.PrefixFrom(own.Addr(), 16).Masked()}, PodCIDRs: []netip.Prefix{own},
+			SharedCIDR: shared,
 		}})
 	}
 	m := state.New()
-	for _, c := range append(append(commands, state.RaiseFeatureLevel{Level: state.LevelKubernetes}), joins...) {
+	for _, c := range append(append(commands, state.RaiseFeatureLevel{Level: state.LevelSharedNetworks}), joins...) {
 		r := m.Apply(c)
 		require.True(t, r.OK, r.Reason)
 	}

@@ -158,7 +158,8 @@ func desired(v state.View) route.Desired {
 		d.Peers = append(d.Peers, route.Peer{Node: n.Name, Underlay: n.Addr.Addr()})
 		if k := n.Kubernetes; k != nil {
 			d.ClusterNodes = append(d.ClusterNodes, route.ClusterNode{
-				Node: n.Name, Cluster: k.Cluster, ClusterCIDRs: k.ClusterCIDRs, PodCIDRs: k.PodCIDRs, APIService: k.APIService, APIEndpoints: k.APIEndpoints,
+				Node: n.Name, Cluster: k.Cluster, ClusterCIDRs: k.ClusterCIDRs, PodCIDRs: k.PodCIDRs, SharedCIDR: k.SharedCIDR,
+				APIService: k.APIService, APIEndpoints: k.APIEndpoints,
 			})
 		}
 	}
