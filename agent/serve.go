@@ -30,7 +30,8 @@ func (a *agent) serve(ctx context.Context) error {
 		work.WithState.Start(running, g)
 	})
 	g.Go(func() error {
-		if a.kubernetes == nil && a.goOffline(running) {
+		// A cluster's pods need no agent, unless its CNI does not route the movable ones.
+		if (a.kubernetes == nil || a.kubernetes.SharedCIDR.IsValid()) && a.goOffline(running) {
 			withState()
 		}
 		return nil

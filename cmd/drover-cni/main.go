@@ -1,8 +1,9 @@
-// Command drover-cni is a chained CNI plugin, and the last of its chain. It touches no device.
+// Command drover-cni is a chained CNI plugin, and the last of its chain.
 //
 // For a pod that is being migrated to this node, it puts the pod's own address into the result, so that the kubelet reports that
 // one. It fails for any other pod that was given the address of a pod that has moved, so that the kubelet tries again and IPAM picks
-// the next. In all other cases, and whenever drover's files are missing or damaged, it passes the result on as it is.
+// the next. In a cluster with a network for movable pods, it gives those their address from it. In all other cases, and whenever
+// drover's files are missing or damaged, it passes the result on as it is.
 package main
 
 import (
@@ -17,6 +18,7 @@ import (
 	"strings"
 
 	"github.com/drover-mesh/drover/internal/kube/shim"
+	"github.com/drover-mesh/drover/internal/netmap"
 )
 
 // maxConfig limits the size of the network configuration.
@@ -40,7 +42,8 @@ type failure struct {
 type object map[string]json.RawMessage
 
 func main() {
-	out, failed := run(shim.Dir, os.Getenv("CNI_COMMAND"), os.Getenv("CNI_ARGS"), os.Stdin)
+	box := sandbox{os.Getenv("CNI_NETNS"), os.Getenv("CNI_IFNAME")}
+	out, failed := run(shim.Dir, os.Getenv("CNI_COMMAND"), os.Getenv("CNI_ARGS"), box, os.Stdin)
 	if failed != nil {
 		out, _ = json.Marshal(failed) // it has only strings and a number
 	}
@@ -50,19 +53,26 @@ func main() {
 }
 
 // run returns the output of a command.
-func run(store shim.Store, command, args string, stdin io.Reader) ([]byte, *failure) {
+func run(store shim.Store, command, args string, box sandbox, stdin io.Reader) ([]byte, *failure) {
 	switch command {
 	case "VERSION":
 		return []byte(`{"cniVersion":"1.1.0","supportedVersions":["0.3.0","0.3.1","0.4.0","1.0.0","1.1.0"]}`), nil
 	case "ADD":
 	case "":
 		return nil, &failure{Version: "1.1.0", Code: codeInvalidConfig, Message: "drover-cni is a CNI plugin, which the container runtime runs"}
-	default: // it has set up nothing that needs to be checked or removed
+	case "DEL":
+		_ = box.restore() // the sandbox may be gone, and must end in any case
+		return nil, nil
+	default:
 		return nil, nil
 	}
 	var config struct {
 		Version string          `json:"cniVersion"`
 		Result  json.RawMessage `json:"prevResult"`
+		Movable bool            `json:"movable"` // the pod has the RuntimeClass
+		Runtime struct {
+			Ports []json.RawMessage `json:"portMappings"`
+		} `json:"runtimeConfig"`
 	}
 	if err := json.NewDecoder(io.LimitReader(stdin, maxConfig)).Decode(&config); err != nil {
 		return nil, &failure{Version: "1.1.0", Code: codeUndecodable, Message: "drover-cni: reading the network configuration: " + err.Error()}
@@ -74,21 +84,55 @@ func run(store shim.Store, command, args string, stdin io.Reader) ([]byte, *fail
 	var ips []object
 	_ = json.Unmarshal(result["ips"], &ips) // a result may have none
 
-	pod := parseArgs(args)
+	// The host's ports lead to the CNI's address. Neither such a pod can move, nor one with two addresses.
+	movable := config.Movable && len(config.Runtime.Ports) == 0 && len(ips) == 1
+	out := config.Result
+	addr, err := assign(store, parseArgs(args), box, ips, movable)
+	if err == nil && addr.IsValid() {
+		out, err = withAddress(result, ips, addr)
+	}
+	switch {
+	case errors.Is(err, errInUse):
+		return nil, &failure{config.Version, codeTryAgainLater, "drover-cni: " + err.Error()}
+	case err != nil:
+		return nil, &failure{config.Version, codeInvalidConfig, "drover-cni: " + err.Error()}
+	}
+	return out, nil
+}
+
+var errInUse = errors.New("a migrated pod still has the address")
+
+// assign returns the address that a pod has in place of the CNI's, or the zero Addr if it keeps that.
+func assign(store shim.Store, pod map[string]string, box sandbox, ips []object, movable bool) (addr netip.Addr, err error) {
+	network := store.Network()
+	var given, mapped netip.Addr
+	if i := slices.IndexFunc(ips, func(ip object) bool { return network.Fixed.Contains(address(ip)) }); i >= 0 {
+		given = address(ips[i])
+		mapped = netmap.Addr(given, network.Movable)
+	}
 	if arriving, ok := store.Expected(pod["K8S_POD_NAMESPACE"], pod["K8S_POD_NAME"], pod["K8S_POD_UID"]); ok {
-		out, err := withAddress(result, ips, arriving.Addr)
-		if err != nil {
-			return nil, &failure{config.Version, codeInvalidConfig, "drover-cni: " + err.Error()}
+		if given.IsValid() {
+			err = box.vacate(given)
 		}
-		return out, nil
+		return arriving.Addr, err
+	}
+	wanted := []netip.Addr{mapped} // other clusters know even a fixed pod by this one
+	for _, ip := range ips {
+		wanted = append(wanted, address(ip))
 	}
 	inUse, _ := store.AddressesInUse()
-	for _, ip := range ips {
-		if addr := address(ip); addr.IsValid() && slices.Contains(inUse, addr) {
-			return nil, &failure{config.Version, codeTryAgainLater, fmt.Sprintf("drover-cni: a migrated pod still has the address %s; the next attempt gets another", addr)}
+	for _, a := range wanted {
+		if a.IsValid() && slices.Contains(inUse, a) {
+			return addr, fmt.Errorf("%w %s; the next attempt gets another", errInUse, a)
 		}
 	}
-	return config.Result, nil
+	if !movable || !given.IsValid() {
+		return addr, nil
+	}
+	if err := errors.Join(routeLike(given, network), box.replace(given, mapped)); err != nil {
+		return addr, fmt.Errorf("giving the pod the address %s from cluster.movableCIDR: %w", mapped, err)
+	}
+	return mapped, nil
 }
 
 // parseArgs reads CNI_ARGS, which is NAME=VALUE;...

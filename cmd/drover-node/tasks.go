@@ -73,7 +73,7 @@ func check(ctx context.Context, s install.Settings, log *slog.Logger) doctor.Rep
 		}
 		report.Findings = append(report.Findings, f)
 	}
-	containerd, err := host.FindContainerd(s.Containerd, log)
+	containerd, err := host.FindContainerd(s.Containerd, s.Cluster, log)
 	if err == nil {
 		err = containerd.CheckHandler(ctx)
 	}
@@ -100,7 +100,7 @@ func remove(ctx context.Context, s install.Settings, log *slog.Logger) (result i
 		return result, err
 	}
 	if err == nil { // the record is written before either configuration is changed
-		containerd, err := host.FindContainerd(s.Containerd, log)
+		containerd, err := host.FindContainerd(s.Containerd, s.Cluster, log)
 		if err != nil {
 			return result, err
 		}

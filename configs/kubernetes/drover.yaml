@@ -53,6 +53,7 @@ data:
     agent: {}
     cluster:
       apiServer: ""
+      movableCIDR: ""
       name: ""
       podCIDRs: []
       webhookPort: 7443
@@ -458,7 +459,7 @@ spec:
     metadata:
       labels: {app.kubernetes.io/name: drover, app.kubernetes.io/component: node}
       annotations:
-        drover.dev/settings-checksum: "9eca74de9d2d494b0033899523faf3ec97e45cf875944a5a791fef0dd017b25b"
+        drover.dev/settings-checksum: "df220b2cf0c0ee9869a8eb70747ca3640b59217032587e8a8184a52e08136324"
     spec:
       serviceAccountName: drover
       priorityClassName: "system-node-critical"

@@ -310,13 +310,17 @@ func TestUninstallAndJoinAgain(t *testing.T) {
 
 	t.Log("a token from a server joins the cluster again")
 	require.NoError(t, e.lab.HelmInstall(e.ctx(), west))
+	e.joinAsServer(west)
+	require.Equal(t, nodes, e.meshNodes())
+	e.runPod("ams", "again").migrate("--to-cluster", west)
+}
+
+func (e *env) joinAsServer(cluster string) {
 	var token struct{ Token, Address string }
-	require.NoError(t, json.Unmarshal([]byte(e.on("ams", kubelab.NodeCLI, "mesh", "token", "create", "--server", "--output=json")), &token))
-	join := e.lab.Admin(e.ctx(), west, "kubectl", "drover", "join", "--address", token.Address, "--token-file=-")
+	require.NoError(e.t, json.Unmarshal([]byte(e.on("ams", kubelab.NodeCLI, "mesh", "token", "create", "--server", "--output=json")), &token))
+	join := e.lab.Admin(e.ctx(), cluster, "kubectl", "drover", "join", "--address", token.Address, "--token-file=-")
 	join.Stdin = strings.NewReader(token.Token)
 	joined, err := join.CombinedOutput()
-	require.NoError(t, err, string(joined))
-	require.Equal(t, nodes, e.meshNodes())
+	require.NoError(e.t, err, string(joined))
 	e.awaitAgents()
-	e.runPod("ams", "again").migrate("--to-cluster", west)
 }

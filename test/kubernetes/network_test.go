@@ -87,9 +87,10 @@ func (w *wired) check(when string) {
 	})
 }
 
-func TestConnectionsLiveOn(t *testing.T) {
-	e := newEnv(t)
-	w := newWired(e)
+func TestConnectionsLiveOn(t *testing.T) { connectionsLiveOn(newEnv(t)) }
+
+func connectionsLiveOn(e *env) {
+	t, w := e.t, newWired(e)
 	m, err := w.tryMigrate("--to-node", "nyc")
 	require.NoError(t, err, "%+v", m.Status)
 	require.Contains(t, strings.Join(m.Status.Warnings, "\n"), "will keep passing through node ams")
@@ -102,7 +103,11 @@ func TestConnectionsLiveOn(t *testing.T) {
 	w.check("in another cluster")
 	w.clients["from west to a Service there"] = w.dial(w.serviceOf(west, "fra").Spec.ClusterIP + ":7000")
 	w.clients["from west to the outside"] = w.dial(e.serve("client"))
-	w.clients["from west to a pod of east"] = w.dial(w.peers["nyc"].counter())
+	inEast := w.peers["nyc"]
+	if *oneNetworkFlag { // that one's address now means a pod of west
+		inEast = e.runPod("nyc", "movable")
+	}
+	w.clients["from west to a pod of east"] = w.dial(inEast.counter())
 	w.clients["from a pod of west"] = w.peers["fra"].dial(w.counter())
 	w.clients["new, to the ClusterIP of east"] = e.connect("nyc", w.service.Spec.ClusterIP+":7000")
 	w.clients["new, to a NodePort of east"] = e.connect("client", w.nodePort("ams", w.service))

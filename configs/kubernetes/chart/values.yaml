@@ -3,6 +3,9 @@ cluster:
   name: ""
   # The IPv4 networks from which the cluster gives addresses to pods. Required, unless kubeadm has recorded them.
   podCIDRs: []
+  # For clusters that have the same pod network. Pods of the RuntimeClass then get their addresses from this network, which must be of the
+  # same size, unused, and different in each cluster.
+  movableCIDR: ""
   # The URL at which nodes reach the API server. The default is the ClusterIP of the Service "kubernetes".
   apiServer: ""
   # The TCP port on each node's InternalIP at which the API server calls the eviction webhook.

@@ -57,6 +57,7 @@ type Settings struct {
 type Cluster struct {
 	Name        string         `json:"name"`
 	PodCIDRs    []netip.Prefix `json:"podCIDRs"`
+	MovableCIDR netip.Prefix   `json:"movableCIDR"`
 	APIServer   string         `json:"apiServer"`
 	WebhookPort uint16         `json:"webhookPort"`
 }

@@ -27,6 +27,7 @@ import (
 //	uids/UID              agent    link with the KEY of the local copy of a pod of the mesh
 //	claims/MOVE/CLAIM     agent    see [ClaimDir]
 //	addresses.json        agent    see [Store.SetAddressesInUse]
+//	network.json          agent    a [Network]
 //
 // Wrappers of an older release can run at any time, so the JSON files may only gain optional fields.
 type Store string

@@ -255,3 +255,6 @@ func (*Driver) Check(state.Pod) ([]driver.Refusal, error) { return nil, nil }
 
 // SetAddressesInUse keeps new pods on this node from getting these addresses.
 func (d *Driver) SetAddressesInUse(addrs []netip.Addr) error { return d.store.SetAddressesInUse(addrs) }
+
+// SetNetwork says which addresses new pods of the RuntimeClass get on this node.
+func (d *Driver) SetNetwork(n shim.Network) error { return d.store.SetNetwork(n) }

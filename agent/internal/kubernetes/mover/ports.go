@@ -9,6 +9,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/internal/kube"
+	"github.com/drover-mesh/drover/internal/kube/shim"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -27,6 +28,7 @@ type podDriver interface {
 	Assign(m kube.Move) error
 	Await(ctx context.Context, m kube.Move) error
 	Disturbed(uid string) bool
+	SetNetwork(n shim.Network) error
 	SetAddressesInUse(addrs []netip.Addr) error
 	Sweep(ctx context.Context) error
 }

@@ -9,6 +9,8 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/driver"
+	"github.com/drover-mesh/drover/internal/kube/shim"
+	"github.com/drover-mesh/drover/internal/netmap"
 	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 )
@@ -24,11 +26,12 @@ const (
 // mesh refuses the cluster.
 func (mv *Mover) Join(ctx context.Context, k state.KubernetesNode) error {
 	for failed := task.LogOnce(mv.Log.Warn, "this node has not joined the mesh yet"); ; {
-		supported := mv.State.View().FeatureLevel() >= state.LevelKubernetes
-		r, err := mv.Proposer.ProposeAndSync(ctx, "joining the mesh", state.JoinCluster{Node: mv.Node.Name, Kubernetes: k})
+		join := state.JoinCluster{Node: mv.Node.Name, Kubernetes: k}
+		supported := mv.State.View().Gate(join).OK
+		r, err := mv.Proposer.ProposeAndSync(ctx, "joining the mesh", join)
 		switch {
 		case err == nil && r.OK:
-			return nil
+			return mv.Driver.SetNetwork(mv.networkOf(k)) // only now do other nodes route it
 		case err == nil:
 			err = api.Errorf(api.FailedPrecondition, "joining cluster "+k.Cluster+" to the mesh", "%s", r.Reason).WithCure(r.Cure)
 			if supported {
@@ -40,6 +43,14 @@ func (mv *Mover) Join(ctx context.Context, k state.KubernetesNode) error {
 			return ctx.Err()
 		}
 	}
+}
+
+func (mv *Mover) networkOf(k state.KubernetesNode) shim.Network {
+	if !k.SharedCIDR.IsValid() {
+		return shim.Network{}
+	}
+	self, _ := mv.State.View().Node(mv.Node.Name)
+	return shim.Network{Fixed: netmap.Subnet(k.PodCIDRs[0], k.SharedCIDR), Movable: k.PodCIDRs[0], Node: self.Addr.Addr()}
 }
 
 // Run keeps the mesh's records in step with the kubelet's pods, and the CNI plugin's list of addresses with the mesh, until ctx ends.

@@ -40,6 +40,9 @@ func (c *Chainer) Chain() (plugins []string, err error) {
 		}
 		c.edits, c.lastEdit = c.edits+1, time.Now()
 	}
+	if err := c.CNI.CopyForMovable(); err != nil {
+		return nil, err
+	}
 	if plugins, err = c.CNI.Plugins(); err == nil && c.edits >= maxEdits {
 		err = &install.UnfitError{Reason: fmt.Sprintf("the CNI keeps removing %s from %s, so a moved pod would get the wrong address", plugin, file), Fix: install.KeepEntry}
 	}

@@ -20,7 +20,11 @@ const (
 )
 
 // CNI is where the node's CNI has its files.
-type CNI struct{ ConfDir, BinDir string }
+type CNI struct {
+	ConfDir, BinDir string
+	// MovableDir, if set, has the configuration for the pods of the RuntimeClass.
+	MovableDir string `json:",omitempty"`
+}
 
 const savedCNI = "cni.json"
 

@@ -73,11 +73,12 @@ const restartTimeout = 5 * time.Minute
 type Containerd struct {
 	distribution
 	binary, runc string
+	movableDir   string
 	log          *slog.Logger
 }
 
 // FindContainerd fills in the settings that are empty.
-func FindContainerd(s install.Containerd, log *slog.Logger) (*Containerd, error) {
+func FindContainerd(s install.Containerd, cluster install.Cluster, log *slog.Logger) (*Containerd, error) {
 	d, err := distributionNamed(s.Distribution)
 	if err != nil {
 		return nil, err
@@ -86,7 +87,7 @@ func FindContainerd(s install.Containerd, log *slog.Logger) (*Containerd, error)
 	if len(s.RestartCommand) > 0 {
 		d.restart = s.RestartCommand
 	}
-	c := &Containerd{distribution: d, binary: cmp.Or(s.Binary, d.find("containerd")), runc: s.Runc, log: log}
+	c := &Containerd{distribution: d, binary: cmp.Or(s.Binary, d.find("containerd")), runc: s.Runc, movableDir: movableConfDir(cluster), log: log}
 	if !exists(c.config) && (c.binary == "" || c.generated) {
 		return nil, fmt.Errorf("containerd was not found: %s does not exist; set containerd.distribution or containerd.config", c.config)
 	}
@@ -140,6 +141,8 @@ func (c *Containerd) CNI(ctx context.Context, s install.CNI) (CNI, error) {
 	return CNI{
 		ConfDir: cmp.Or(s.ConfDir, config.CNI.ConfDir, "/etc/cni/net.d"),
 		BinDir:  cmp.Or(s.BinDir, config.CNI.BinDir, cmp.Or(config.CNI.BinDirs...), "/opt/cni/bin"),
+
+		MovableDir: c.movableDir,
 	}, err
 }
 
@@ -148,7 +151,7 @@ func (c *Containerd) CheckHandler(ctx context.Context) error { return c.checkHan
 
 func (c *Containerd) checkHandler(ctx context.Context, file string) error {
 	config, err := c.inEffect(ctx, file)
-	if err == nil && !config.has(config.defaultHandler()) {
+	if err == nil && !config.has(config.model(c.movableDir)) {
 		return fmt.Errorf("containerd does not get the handler drover from %s; a file under \"imports\" may override it", c.config)
 	}
 	return err
@@ -174,7 +177,7 @@ func (c *Containerd) AddHandler(ctx context.Context, inTurn func(change func() e
 		return err
 	}
 	current, err := c.inEffect(ctx, c.config)
-	if err != nil || current.has(current.defaultHandler()) && !exists(c.editedFile(config)+pendingSuffix) {
+	if err != nil || current.has(current.model(c.movableDir)) && !exists(c.editedFile(config)+pendingSuffix) {
 		return err
 	}
 	return inTurn(func() error { return c.addHandler(context.WithoutCancel(ctx)) }) // a restart that is cut short could leave containerd down
@@ -191,7 +194,7 @@ func (c *Containerd) addHandler(ctx context.Context) error {
 		return err
 	}
 	file := c.editedFile(config)
-	block, err := handlerBlock(withoutHandler(config), current.defaultHandler())
+	block, err := handlerBlock(withoutHandler(config), current.model(c.movableDir))
 	if err != nil {
 		return fmt.Errorf("%s: %w", c.config, err)
 	}

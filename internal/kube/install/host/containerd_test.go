@@ -46,7 +46,7 @@ func newContainerd(t *testing.T, distribution, config string) testContainerd {
 	require.NoError(t, os.WriteFile(file, []byte(config), 0o640))
 	c, err := FindContainerd(install.Containerd{
 		Distribution: distribution, Config: file, RestartCommand: []string{"/bin/sh", "-c", `echo >>"$0"`, restarts},
-	}, slog.New(slog.DiscardHandler))
+	}, install.Cluster{}, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	c.binary = ""
 	return testContainerd{c, t, dir}

@@ -53,6 +53,7 @@ type criConfig struct {
 type handler struct {
 	Type           string   `toml:"runtime_type"`
 	BaseSpec       string   `toml:"base_runtime_spec"`
+	CNIConfDir     string   `toml:"cni_conf_dir"`
 	PodAnnotations []string `toml:"pod_annotations"`
 	Options        struct {
 		BinaryName    string `toml:"BinaryName"`
@@ -77,15 +78,18 @@ func (c containerdConfig) cri() criConfig {
 	return c.Plugins.V2
 }
 
-func (c criConfig) defaultHandler() handler {
-	return c.Containerd.Runtimes[cmp.Or(c.Containerd.Default, "runc")]
+// model returns the settings for drover's handler: those of the default one, with that directory for the CNI.
+func (c criConfig) model(cniConfDir string) handler {
+	h := c.Containerd.Runtimes[cmp.Or(c.Containerd.Default, "runc")]
+	h.CNIConfDir = cniConfDir
+	return h
 }
 
 // has reports whether the configuration has drover's handler, with the settings of the handler like.
 func (c criConfig) has(like handler) bool {
 	h := c.Containerd.Runtimes[annotation.RuntimeClass]
 	return h.Type == runcType && h.Options.BinaryName == wrapper && slices.Contains(h.PodAnnotations, "drover.dev/*") &&
-		h.Options.SystemdCgroup == like.Options.SystemdCgroup && h.BaseSpec == like.BaseSpec
+		h.Options.SystemdCgroup == like.Options.SystemdCgroup && h.BaseSpec == like.BaseSpec && h.CNIConfDir == like.CNIConfDir
 }
 
 // handlerBlock returns the text that adds drover's handler to a configuration that lacks it. The handler gets the cgroup driver
@@ -112,6 +116,9 @@ func handlerBlock(config []byte, like handler) ([]byte, error) {
 	fmt.Fprintf(&b, "[%s.drover]\n  runtime_type = %q\n  pod_annotations = [\"drover.dev/*\"]\n", runtimes, runcType)
 	if like.BaseSpec != "" {
 		fmt.Fprintf(&b, "  base_runtime_spec = %q\n", like.BaseSpec)
+	}
+	if like.CNIConfDir != "" {
+		fmt.Fprintf(&b, "  cni_conf_dir = %q\n", like.CNIConfDir)
 	}
 	fmt.Fprintf(&b, "[%s.drover.options]\n  BinaryName = %q\n  SystemdCgroup = %t\n%s\n", runtimes, wrapper, like.Options.SystemdCgroup, endMarker)
 	if after, err := parseContainerd(slices.Concat(config, b.Bytes())); err != nil || !after.cri().has(like) {

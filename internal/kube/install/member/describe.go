@@ -16,6 +16,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 
+	"github.com/drover-mesh/drover/internal/netmap"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/transport"
 )
@@ -30,15 +31,16 @@ type description struct {
 const refreshTimeout = 2 * time.Second
 
 // refreshed returns the node's description for a restart. If the API server does not answer, that is the saved one.
-func (m *Member) refreshed(ctx context.Context, saved description) description {
+func (m *Member) refreshed(ctx context.Context, saved description) (description, error) {
 	ctx, cancel := context.WithTimeout(ctx, refreshTimeout)
 	defer cancel()
 	d, err := m.describe(ctx)
-	if err != nil {
+	// The saved one would silently undo a change of that setting.
+	if err != nil && !errors.Is(err, errMovableCIDR) && saved.Kubernetes.SharedCIDR.IsValid() == m.Settings.Cluster.MovableCIDR.IsValid() {
 		m.Log.Warn("starting with the saved description of this node", "err", err)
-		return saved
+		return saved, nil
 	}
-	return d
+	return d, err
 }
 
 func (m *Member) describe(ctx context.Context) (description, error) {
@@ -65,8 +67,30 @@ func (m *Member) describe(ctx context.Context) (description, error) {
 	if k.ClusterCIDRs, err = m.clusterCIDRs(ctx); err != nil {
 		return d, err
 	}
+	if err := useMovableCIDR(k, m.Settings.Cluster.MovableCIDR); err != nil {
+		return d, err
+	}
 	k.APIEndpoints, err = m.apiEndpoints(ctx)
 	return d, err
+}
+
+// errMovableCIDR means that the setting doesn't suit the cluster.
+var errMovableCIDR = errors.New("cluster.movableCIDR can't be used")
+
+// useMovableCIDR makes a node's movable pods take their addresses from that network, if there is one.
+func useMovableCIDR(k *state.KubernetesNode, movable netip.Prefix) error {
+	switch own := k.ClusterCIDRs[0]; {
+	case !movable.IsValid():
+	case len(k.ClusterCIDRs) > 1:
+		return fmt.Errorf("%w with several pod networks; set cluster.podCIDRs to one that contains them all", errMovableCIDR)
+	case !own.Addr().Is4() || !movable.Addr().Is4() || movable != movable.Masked() || movable.Bits() != own.Bits() || movable.Overlaps(own):
+		return fmt.Errorf("%w: it is %s; choose an unused IPv4 network of the size /%d, apart from the cluster's %s", errMovableCIDR, movable, own.Bits(), own)
+	case len(k.PodCIDRs) != 1 || !own.Contains(k.PodCIDRs[0].Addr()):
+		return fmt.Errorf("%w: the Node has no podCIDR in %s; check cluster.podCIDRs, and the controller manager's --allocate-node-cidrs", errMovableCIDR, own)
+	default:
+		k.SharedCIDR, k.ClusterCIDRs, k.PodCIDRs = own, []netip.Prefix{movable}, []netip.Prefix{netmap.Subnet(k.PodCIDRs[0], movable)}
+	}
+	return nil
 }
 
 // clusterCIDRs returns the cluster's pod networks. Only kubeadm records them: the podCIDRs of today's nodes don't tell which

@@ -105,7 +105,9 @@ func (m *Member) Start(ctx context.Context) (configs.Config, state.KubernetesNod
 		}
 	default:
 		was := r.Kubernetes
-		r.description = m.refreshed(ctx, r.description)
+		if r.description, err = m.refreshed(ctx, r.description); err != nil {
+			return fail(err)
+		}
 		if was.Cluster != m.Settings.Cluster.Name || was.Name != m.Node || was.ClusterUID != r.Kubernetes.ClusterUID {
 			return fail(fmt.Errorf("this host joined the mesh as node %s of cluster %s (UID %s), which can't be changed; "+
 				"restore cluster.name, or uninstall drover first", was.Name, was.Cluster, was.ClusterUID))

@@ -142,6 +142,8 @@ func TestAMeshKeepsItsPorts(t *testing.T) {
 func TestBadSettingsCreateNoMesh(t *testing.T) {
 	for want, spoil := range map[string]func(*install.Settings){
 		"overlaps the mesh's own pod network": func(s *install.Settings) { s.Mesh.PodCIDR = netip.MustParsePrefix("10.0.0.0/8") },
+		"network of the size /16":             func(s *install.Settings) { s.Cluster.MovableCIDR = netip.MustParsePrefix("10.246.0.0/20") },
+		"apart from the cluster's":            func(s *install.Settings) { s.Cluster.MovableCIDR = netip.MustParsePrefix("10.244.0.0/16") },
 		"agent.stateDir can't be set":         func(s *install.Settings) { s.Agent["stateDir"] = []byte(`"/data"`) },
 		"bulkRate":                            func(s *install.Settings) { s.Agent["bulkRate"] = []byte(`"fast"`) },
 		"run kubectl drover join":             func(s *install.Settings) { s.Mesh.Create = false },

@@ -1,0 +1,111 @@
+//go:build kubernetes
+
+package kubernetes
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/drover-mesh/drover/test/testapp"
+)
+
+// In these tests both clusters have the pod network 10.244.0.0/16, and ams and fra the same part of it. The movable pods of east are in
+// 10.246.0.0/16, and those of west in 10.247.0.0/16. The tests run alone, because an address does not tell whose trace it is.
+
+// runFixedPod starts a pod without the RuntimeClass.
+func (e *env) runFixedPod(node, name string) *pod {
+	e.t.Helper()
+	e.apply(e.clusterOf(node), fmt.Sprintf(
+		"{apiVersion: v1, kind: Pod, metadata: {name: %s, labels: {app: %[1]s}}, spec: {nodeName: %s, containers: [{name: app, image: $IMAGE}]}}", name, node))
+	return e.pod(e.clusterOf(node), name)
+}
+
+func TestOneNetworkKeepsConnections(t *testing.T) { connectionsLiveOn(newExclusiveEnv(t)) }
+
+func TestOneNetworkGivesAddressesToMovablePodsOnly(t *testing.T) {
+	e := newExclusiveEnv(t)
+	web, near, far, fixed := e.runPod("ams", "web"), e.runPod("ams", "near"), e.runPod("nyc", "far"), e.runFixedPod("ams", "fixed")
+	e.apply(east, `{apiVersion: v1, kind: Pod, metadata: {name: port}, spec: {
+  runtimeClassName: drover, nodeName: nyc, containers: [{name: app, image: $IMAGE, ports: [{containerPort: 7000, hostPort: 7000}]}]}}`)
+	for p, want := range map[*pod]string{web: "10.246.", e.runPod("fra", "other"): "10.247.", fixed: "10.244.", e.pod(east, "port"): "10.244."} {
+		require.True(t, strings.HasPrefix(p.Status.PodIP, want), "%s has %s", p.Name, p.Status.PodIP)
+		require.Equal(t, p.Status.PodIP+"\n", p.exec("ip -4 -o address show dev eth0 | awk -F '[ /]+' '{print $4}'"))
+	}
+	require.Contains(t, far.exec("nslookup kubernetes.default.svc.cluster.local"), "10.96.0.1")
+	clients := []func() testapp.Result{
+		near.dial(web.counter()), far.dial(web.counter()), web.dial(far.counter()), web.dial(fixed.counter()), e.connect("client", e.address("nyc")+":7000"),
+	}
+
+	m, err := web.tryMigrate("--to-cluster", west)
+	require.NoError(t, err, "%+v", m.Status)
+	require.Contains(t, strings.Join(m.Status.Warnings, "\n"), "has connected to "+fixed.counter()+", in a network that cluster west has too")
+	require.Equal(t, web.Status.PodIP, e.moved(m).Status.PodIP)
+	e.unbroken(clients...)
+}
+
+func TestOneNetworkLosesNoShortConnection(t *testing.T) {
+	e := newExclusiveEnv(t)
+	w := newWired(e)
+	const loop = `while [ ! -e /tmp/stop ]; do echo + | nc -w 30 %s 7000 2>&1 | grep -c '^[^ ]* [0-9]* 1$'; sleep 0.02; done >>/tmp/answers 2>&1 </dev/null &`
+	for _, node := range []string{"ams", "nyc"} {
+		w.peers[node].exec(fmt.Sprintf(loop+loop, w.Status.PodIP, w.service.Spec.ClusterIP))
+	}
+	for _, to := range []string{"fra", "nyc", "fra", "ams"} {
+		w.pod = w.migrate("--to-cluster", e.clusterOf(to), "--to-node", to)
+		w.check("on " + to)
+	}
+	for _, node := range []string{"ams", "nyc"} {
+		answers := w.peers[node].exec("touch /tmp/stop; for i in $(seq 400); do pidof nc >/dev/null || break; sleep 0.1; done; sort /tmp/answers | uniq -c")
+		require.Regexp(t, `^ *[0-9]{2,} 1\n$`, answers, "how many connections from %s got no answer, and how many one", node)
+	}
+}
+
+func TestOneNetworkPoliciesTellTwinsApart(t *testing.T) {
+	e := newExclusiveEnv(t)
+	web, home, local := e.runPod("ams", "web"), e.runFixedPod("ams", "home"), e.runFixedPod("fra", "local")
+	web = web.migrate("--to-cluster", west)
+	for network, admitted := range map[string]*pod{"10.244.0.0/16": local, "10.246.0.0/16": home} {
+		e.apply(west, "{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: in}, spec: {podSelector: {}, ingress: [{from: [{ipBlock: {cidr: "+network+"}}]}]}}")
+		home.reaches(web.counter(), admitted == home)
+		local.reaches(web.counter(), admitted == local)
+	}
+}
+
+// A reboot takes the routes and rules that movable pods need. The node must not wait for the mesh to set them again.
+func TestOneNetworkNeedsNoQuorum(t *testing.T) {
+	e := newExclusiveEnv(t)
+	fixed := e.runFixedPod("ams", "fixed")
+	t.Cleanup(e.awaitAgents)
+	for _, node := range []string{"ams", "fra"} {
+		t.Cleanup(func() { e.signalAgent(node, "CONT") })
+		e.signalAgent(node, "STOP")
+	}
+	e.signalAgent("nyc", "STOP")
+	e.on("nyc", "sh", "-ec", "ip link delete drover-vx; nft delete table ip drover-clusters")
+	web := e.runPod("nyc", "web")
+	fixed.reaches(web.counter(), false)
+	e.signalAgent("nyc", "KILL")
+	fixed.reaches(web.counter(), true)
+	web.reaches(e.serve("client"), true)
+}
+
+// West leaves, is refused with its default settings, and joins as the refusal says.
+func TestOneNetworkJoin(t *testing.T) {
+	e := newExclusiveEnv(t)
+	e.runPod("fra", "web")
+	e.kubectl(west, "drover", "uninstall", inDroverNamespace, "--force")
+	require.NotRegexp(t, `10\.24[67]\.|drover`, e.on("fra", "sh", "-ec", "ip route show table all; ip rule; "+showNodeConfig))
+
+	for value, reason := range map[string]string{"": "give both clusters a cluster.movableCIDR", "10.246.0.0/16": "overlaps 10.246.0.0/16 of cluster east"} {
+		require.NoError(t, e.lab.HelmInstall(e.ctx(), west, "--set=cluster.movableCIDR="+value))
+		_, err := e.tryKubectl(west, "drover", "join", inDroverNamespace, "--mesh-context", east)
+		requireExitCode(t, 6, err)
+		require.ErrorContains(t, err, reason)
+	}
+	require.NoError(t, e.lab.HelmInstall(e.ctx(), west))
+	e.joinAsServer(west)
+	e.runPod("fra", "again").migrate("--to-cluster", east)
+}
