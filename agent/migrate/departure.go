@@ -72,6 +72,9 @@ type Departure struct {
 
 	unsentFiles, unsentMemory unsent
 
+	filesBegan time.Time // when the last generation of files began to cross the link
+	filesRate  float64   // the highest at which one was sent and applied, in bytes a second
+
 	reporter    atomic.Pointer[MemoryReporter] // memory, once it is open
 	throttles   atomic.Bool                    // memory is open, and has throttled the pod
 	linkWasDown atomic.Bool                    // the link has been down since the last round was evaluated

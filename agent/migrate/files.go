@@ -9,12 +9,23 @@ import (
 
 // sendFiles sends the changes to the running pod's files, and waits until the target has applied them.
 func (d *Departure) sendFiles(ctx context.Context) error {
+	before := d.files.Bytes
 	applied, err := d.postFiles(ctx)
 	if err != nil {
 		return err
 	}
-	return during("applying the pod's files", applied())
+	if err := applied(); err != nil {
+		return during("applying the pod's files", err)
+	}
+	// The time before the first byte is the disk's, and a frozen pod does not wait for a sync.
+	if sent, took := d.files.Bytes-before, time.Since(d.filesBegan); sent >= enoughForRate && took > 0 {
+		d.filesRate = max(d.filesRate, float64(sent)/took.Seconds())
+	}
+	return nil
 }
+
+// enoughForRate is more than a limit on the rate lets through in a burst.
+const enoughForRate = 256 << 10
 
 // postFiles is like sendFiles, but leaves the waiting to the caller.
 func (d *Departure) postFiles(ctx context.Context) (applied func() error, err error) {
@@ -24,7 +35,9 @@ func (d *Departure) postFiles(ctx context.Context) (applied func() error, err er
 	}
 	d.unsentFiles.since = time.Now()
 	return d.sendUpper(ctx, func(w io.Writer) error {
-		return d.upper.Pack(ctx, &counted{d.pace.Over(ctx, w), &d.files.Bytes}, lift)
+		out := &counted{w: d.pace.Over(ctx, w), sum: &d.files.Bytes}
+		defer func() { d.filesBegan = out.first }()
+		return d.upper.Pack(ctx, out, lift)
 	})
 }
 
@@ -42,7 +55,7 @@ func (d *Departure) beginLastFiles(lifetime, ctx context.Context, failed func(er
 	dumped := make(chan struct{})
 	return lastFiles{dumped: dumped, task: begin(ctx, func(ctx context.Context) (func() error, error) {
 		applied, err := d.sendUpper(lifetime, func(w io.Writer) error {
-			return d.upper.PackLast(ctx, &counted{d.pace.Over(ctx, w), &d.files.FrozenBytes}, dumped)
+			return d.upper.PackLast(ctx, &counted{w: d.pace.Over(ctx, w), sum: &d.files.FrozenBytes}, dumped)
 		})
 		if err != nil {
 			failed(err)
@@ -85,11 +98,15 @@ func (d *Departure) sendUpper(ctx context.Context, pack func(io.Writer) error) (
 
 // counted adds the number of bytes written to a total.
 type counted struct {
-	w   io.Writer
-	sum *int64
+	w     io.Writer
+	sum   *int64
+	first time.Time // of the first write
 }
 
 func (c *counted) Write(b []byte) (int, error) {
+	if c.first.IsZero() {
+		c.first = time.Now()
+	}
 	n, err := c.w.Write(b)
 	*c.sum += int64(n)
 	return n, err

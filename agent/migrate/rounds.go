@@ -121,7 +121,7 @@ func (d *Departure) catchUp(ctx context.Context, memory converge.Decision, polic
 			r.Cores = pages.Cores
 		}
 		r.Took = time.Since(d.unsentFiles.since)
-		rate = max(rate, float64(r.Bytes)/r.Took.Seconds()) // a small memory transfer says little about the link's rate
+		rate = max(rate, d.filesRate, float64(r.Bytes)/r.Took.Seconds()) // a small memory transfer says little about the link's rate
 		r.Rate, r.Cut = rate, d.linkWasDown.Swap(false)
 		next := policy.Next(r)
 		next.Why = "its files: " + next.Why

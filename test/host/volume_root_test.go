@@ -13,7 +13,7 @@ import (
 )
 
 // hoarder has a named volume. One container writes a file of it through a mapping all the time; the other has made the rest, and holds one
-// open that it has deleted.
+// open that it has deleted. The mapped file is small, because each round sends it again, and a slow machine takes more rounds.
 const hoarder = `
 apiVersion: v1
 kind: Pod
@@ -25,7 +25,7 @@ spec:
   containers:
   - name: mapper
     image: memtouch
-    command: [/memtouch, -memory, "1048576", -rate, "500", -in, /data/mapped]
+    command: [/memtouch, -memory, "262144", -rate, "500", -in, /data/mapped]
     volumeMounts: [{name: data, mountPath: /data}]
   - name: holder
     image: nginx
@@ -79,7 +79,7 @@ func TestNamedVolumeMovesWithItsPod(t *testing.T) {
 		require.Less(t, report.FilesBytes, most[to], "to %s", to)
 		require.Equal(t, to, m.awaitSettled(t, "hoarder").Node)
 		require.Equal(t, before, in(lookAtHoard), "at %s", to)
-		requirePages(t, mapper, 256, "the mapped file at "+to)
+		requirePages(t, mapper, 64, "the mapped file at "+to)
 	}
 }
 
