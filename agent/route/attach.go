@@ -152,7 +152,7 @@ func (r *Router) takeOver(ep *endpoint) error {
 		return err
 	}
 	if !ep.held { // a held pod has no connections yet
-		if err := r.unmasquerade(addr); err != nil {
+		if err := errors.Join(r.unmasquerade(addr), r.keepGateway(plugin)); err != nil {
 			return err
 		}
 	}

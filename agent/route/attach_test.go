@@ -169,6 +169,17 @@ func TestAttachAndDetachKeepConnections(t *testing.T) {
 	}
 }
 
+// With ptp, the pods' gateway is an address of their devices alone, and the source of the node's connections to them.
+func TestANodeKeepsItsConnectionsWithItsLastPod(t *testing.T) {
+	w := newKubeWorld(t, "ptp", true)
+	pod := w.sandbox(w.ams, moved.String())
+	pod.echo(80)
+	conn := w.ams.dial("tcp", moved, 80)
+	w.ams.attachPod(pod, false)
+	w.ams.run("ip link delete sandbox1")
+	ask(t, conn)
+}
+
 func TestMovedPodReachesEveryCluster(t *testing.T) {
 	for _, cni := range []string{"bridge", "calico"} {
 		t.Run(cni, func(t *testing.T) {

@@ -19,8 +19,7 @@ func TestDeploymentGetsItsPodAfterAnOutage(t *testing.T) {
 	e.apply(east, workloadManifest("Deployment", 1))
 	e.apply(west, workloadManifest("Deployment", 0))
 	source := e.pod(east, "app=web")
-	// Not from nyc: with its last pod, the ptp plugin takes away the address from which that node connects.
-	boot, client := source.state().Boot, e.connect("ams", source.counter())
+	boot, client := source.state().Boot, e.connect(source.Spec.NodeName, source.counter())
 
 	running := e.breakAt("fra", "target.complete")
 	name := source.startMigration("--to-cluster", west)
