@@ -81,6 +81,13 @@ func (sc *scanner) checkRules(c *container, ns netns.NsHandle) error {
 	if _, err := conntrack.In(int(ns)); errors.Is(err, conntrack.ErrUnsupported) {
 		sc.refuseContainer(c, "install that module", "the pod's packet filter tracks connections, and %v", err)
 	}
+	zoned, err := conntrack.ZonedIn(int(ns))
+	if err != nil && !errors.Is(err, conntrack.ErrUnsupported) {
+		return err
+	}
+	if i := slices.IndexFunc(zoned, func(f conntrack.Flow) bool { return f.State == conntrack.Established }); i >= 0 {
+		sc.refuseContainer(c, fix, "the pod's packet filter tracks the TCP connection to %v in a zone, which a move can't keep", zoned[i].Orig.Dst)
+	}
 	if err := rules.Try(); err != nil {
 		sc.refuseContainer(c, fix, "the pod's packet filter depends on something that can't be copied, such as an ipset or a flowtable (%v)", err)
 		return nil

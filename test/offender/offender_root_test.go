@@ -105,6 +105,7 @@ func offenders() []offender {
 
 		{name: "network device", role: "idle", after: addsDevice, reason: "the device extra0 (veth)", nobody: true, more: 1, criu: lost},
 		{name: "packet filter", role: "idle", after: addsRules, reason: "a device's index", nobody: true, criu: lost},
+		{name: "conntrack zone", role: "idle", after: connectsInAZone, reason: "127.0.0.1:7 in a zone", nobody: true, criu: lost},
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/test/isolation"
@@ -130,6 +131,42 @@ func addsDevice(t *testing.T, c *container) {
 
 func addsRules(t *testing.T, c *container) {
 	shell(t, "ip netns exec %s nft 'table inet extra { chain in { iif 7 drop; }; }'", c.pod.netns)
+}
+
+func connectsInAZone(t *testing.T, c *container) {
+	shell(t, "ip netns exec %s nft 'table inet extra { chain out { type filter hook output priority raw; ct zone set 1; }; }'", c.pod.netns)
+	done := make(chan error)
+	go func() {
+		runtime.LockOSThread() // the thread ends with the goroutine
+		done <- connectIn(t, c.pod.netns)
+	}()
+	require.NoError(t, <-done)
+}
+
+func connectIn(t *testing.T, name string) error {
+	ns, err := netns.GetFromName(name)
+	if err != nil {
+		return err
+	}
+	defer ns.Close()
+	if err := netns.Set(ns); err != nil {
+		return err
+	}
+	listener, err := net.Listen("tcp", "127.0.0.1:7")
+	if err != nil {
+		return err
+	}
+	defer listener.Close()
+	client, err := net.Dial("tcp", "127.0.0.1:7")
+	if err != nil {
+		return err
+	}
+	t.Cleanup(func() { client.Close() })
+	server, err := listener.Accept()
+	if err == nil {
+		t.Cleanup(func() { server.Close() })
+	}
+	return err
 }
 
 // hasForked waits until the container's first process has a child: the thread that makes it can't tell.

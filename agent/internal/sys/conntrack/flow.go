@@ -32,6 +32,8 @@ type Flow struct {
 	Passive bool `json:"-"`
 	// Unanswered means that the host has seen packets of Orig only.
 	Unanswered bool `json:"-"`
+
+	zoned bool // it is outside the default zone
 }
 
 // KeptClient is drover's mark for a connection whose destination this host translates, and whose source it must leave unchanged.
@@ -186,14 +188,13 @@ func decodeTuple(d *netlink.AttributeDecoder) (t Tuple, protocol uint8) {
 	return Tuple{netip.AddrPortFrom(src, srcPort), netip.AddrPortFrom(dst, dstPort)}, protocol
 }
 
-// decode reads an entry. ok is false unless it is a TCP or UDP flow in the default zone.
+// decode reads an entry. ok is false unless it is a TCP or UDP flow.
 func decode(attributes []byte) (f Flow, ok bool, err error) {
 	d, err := netlink.NewAttributeDecoder(attributes)
 	if err != nil {
 		return f, false, fmt.Errorf("reading a tracked connection: %w", err)
 	}
 	d.ByteOrder = binary.BigEndian
-	zoned := false
 	for d.Next() {
 		switch d.Type() {
 		case ctaOrig:
@@ -208,7 +209,7 @@ func decode(attributes []byte) (f Flow, ok bool, err error) {
 		case ctaMark:
 			f.Mark = d.Uint32()
 		case ctaZone:
-			zoned = true
+			f.zoned = true
 		case ctaProtoInfo:
 			each(d, func(parent, kind uint16, d *netlink.AttributeDecoder) {
 				if parent == protoInfoTCP && kind == tcpState {
@@ -220,7 +221,7 @@ func decode(attributes []byte) (f Flow, ok bool, err error) {
 	if err := d.Err(); err != nil {
 		return f, false, fmt.Errorf("reading a tracked connection: %w", err)
 	}
-	return f, !zoned && f.Valid(), nil
+	return f, f.Valid(), nil
 }
 
 // Valid reports whether f is a TCP or UDP flow between addresses of one family.

@@ -13,6 +13,16 @@ func In(netns int) (flows []Flow, err error) {
 	return flows, err
 }
 
+// ZonedIn returns the flows that In leaves out, because a rule has put them into a zone.
+func ZonedIn(netns int) (flows []Flow, err error) {
+	err = using(netns, func(t Table) (err error) {
+		t.zoned = true
+		flows, err = t.All()
+		return err
+	})
+	return flows, err
+}
+
 // PutIn is [Table.Put] for the flows of the network namespace with that descriptor.
 func PutIn(netns int, flows []Flow) error {
 	return using(netns, func(t Table) (err error) {

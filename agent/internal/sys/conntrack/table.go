@@ -25,7 +25,8 @@ var ErrUnsupported = errors.New("the kernel lacks the module nf_conntrack_netlin
 
 // Table is the connection tracking table of a network namespace.
 type Table struct {
-	conn *netlink.Conn // nil on a kernel without nfnetlink, where an agent must still start
+	conn  *netlink.Conn // nil on a kernel without nfnetlink, where an agent must still start
+	zoned bool          // it lists the flows of all other zones, instead of the default one's
 }
 
 // Open opens the table of the network namespace with that descriptor, or of the process if it is 0. The caller closes it.
@@ -36,7 +37,7 @@ func Open(netns int) (Table, error) {
 	} else if err != nil {
 		return Table{}, fmt.Errorf("opening the table of tracked connections: %w", err)
 	}
-	return Table{conn}, nil
+	return Table{conn: conn}, nil
 }
 
 // Close releases the socket. That can take a grace period of the kernel.
@@ -77,7 +78,7 @@ func (t Table) list(addr netip.Addr, fill func(*netlink.AttributeEncoder)) (all 
 	for _, m := range answers {
 		if f, ok, err := decode(m.Data[min(headerSize, len(m.Data)):]); err != nil {
 			return nil, err
-		} else if ok {
+		} else if ok && f.zoned == t.zoned {
 			all = append(all, f)
 		}
 	}
