@@ -33,13 +33,13 @@ func Selector() labels.Selector {
 // reconciler keeps the EndpointSlices of one namespace at a time. A request's name is that of the namespace.
 type reconciler struct {
 	cache   client.Reader
-	writer  client.Writer
+	api     client.Client
 	cluster string
 	mesh    kube.Viewer
 }
 
 // AddTo adds the controller to the leader's manager.
-func AddTo(mgr manager.Manager, options controller.Options, writer client.Writer, cluster string, mesh kube.Viewer) error {
+func AddTo(mgr manager.Manager, options controller.Options, api client.Client, cluster string, mesh kube.Viewer) error {
 	request := func(namespace string) reconcile.Request {
 		return reconcile.Request{NamespacedName: client.ObjectKey{Name: namespace}}
 	}
@@ -61,7 +61,7 @@ func AddTo(mgr manager.Manager, options controller.Options, writer client.Writer
 	})
 	return builder.ControllerManagedBy(mgr).Named("endpoints").WithOptions(options).For(&corev1.Namespace{}).
 		Watches(&corev1.Service{}, byNamespace).Watches(&discoveryv1.EndpointSlice{}, byNamespace).WatchesRawSource(meshChanges).
-		Complete(&reconciler{cache: mgr.GetCache(), writer: writer, cluster: cluster, mesh: mesh})
+		Complete(&reconciler{cache: mgr.GetCache(), api: api, cluster: cluster, mesh: mesh})
 }
 
 // Reconcile implements [reconcile.Reconciler].
@@ -78,19 +78,26 @@ func (r *reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	}
 	wanted := slicesFor(r.mesh.View(), r.cluster, &namespace, services.Items)
 	var errs []error
+	var result reconcile.Result
 	for _, have := range existing.Items {
 		want, ok := wanted[have.Name]
 		delete(wanted, have.Name)
 		switch {
 		case !ok:
-			errs = append(errs, client.IgnoreNotFound(r.writer.Delete(ctx, &have)))
+			waits, err := r.awaitsKubernetes(ctx, &have, services.Items)
+			if waits {
+				result.RequeueAfter = handOverPoll
+			} else if err == nil {
+				err = client.IgnoreNotFound(r.api.Delete(ctx, &have))
+			}
+			errs = append(errs, err)
 		case !equality.Semantic.DeepEqual(have.Endpoints, want.Endpoints) || !equality.Semantic.DeepEqual(have.Ports, want.Ports):
 			have.Endpoints, have.Ports = want.Endpoints, want.Ports
-			errs = append(errs, r.writer.Update(ctx, &have))
+			errs = append(errs, r.api.Update(ctx, &have))
 		}
 	}
 	for _, want := range wanted {
-		errs = append(errs, client.IgnoreAlreadyExists(r.writer.Create(ctx, want)))
+		errs = append(errs, client.IgnoreAlreadyExists(r.api.Create(ctx, want)))
 	}
-	return reconcile.Result{}, errors.Join(errs...)
+	return result, errors.Join(errs...)
 }

@@ -36,7 +36,7 @@ func TestSliceFollowsThePod(t *testing.T) {
 	api := kubetest.Client(t, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}}, foreign,
 		service("web", pod.Labels), service("other", map[string]string{"app": "db"}), service("manual", nil))
 	slices := func() []discoveryv1.EndpointSlice {
-		_, err := (&reconciler{cache: api, writer: api, cluster: "east", mesh: mesh}).Reconcile(t.Context(), reconcile.Request{NamespacedName: client.ObjectKey{Name: "shop"}})
+		_, err := (&reconciler{cache: api, api: api, cluster: "east", mesh: mesh}).Reconcile(t.Context(), reconcile.Request{NamespacedName: client.ObjectKey{Name: "shop"}})
 		require.NoError(t, err)
 		var list discoveryv1.EndpointSliceList
 		require.NoError(t, api.List(t.Context(), &list))
@@ -70,6 +70,29 @@ func TestSliceFollowsThePod(t *testing.T) {
 	require.Len(t, slices(), 1)
 	complete("web")
 	require.Empty(t, slices())
+}
+
+func TestSliceStaysUntilKubernetesListsThePod(t *testing.T) {
+	pod, mesh := kubetest.Pod("web", "ams"), kubetest.NewMesh(t)
+	pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}
+	api := kubetest.Client(t, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}}, pod, service("web", pod.Labels))
+	ours := func(retry time.Duration) []discoveryv1.EndpointSlice {
+		result, err := (&reconciler{cache: api, api: api, cluster: "east", mesh: mesh}).Reconcile(t.Context(), reconcile.Request{NamespacedName: client.ObjectKey{Name: "shop"}})
+		require.NoError(t, err)
+		require.Equal(t, retry, result.RequeueAfter)
+		var list discoveryv1.EndpointSliceList
+		require.NoError(t, api.List(t.Context(), &list, client.MatchingLabelsSelector{Selector: Selector()}))
+		return list.Items
+	}
+	mesh.Adopt(pod)
+	complete := mesh.Reserve("over", "web", "east-nyc")
+	theirs := ours(0)[0]
+	complete("web")
+	require.Len(t, ours(handOverPoll), 1)
+
+	theirs.ObjectMeta = metav1.ObjectMeta{Namespace: "shop", Name: "theirs", Labels: map[string]string{discoveryv1.LabelServiceName: "web"}}
+	require.NoError(t, api.Create(t.Context(), &theirs))
+	require.Empty(t, ours(0))
 }
 
 func TestPodThatIsAwayKeepsTrafficDistributionOn(t *testing.T) {
