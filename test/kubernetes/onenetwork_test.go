@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/drover-mesh/drover/test/kubelab"
 	"github.com/drover-mesh/drover/test/testapp"
 )
 
@@ -49,17 +51,29 @@ func TestOneNetworkGivesAddressesToMovablePodsOnly(t *testing.T) {
 func TestOneNetworkLosesNoShortConnection(t *testing.T) {
 	e := newExclusiveEnv(t)
 	w := newWired(e)
-	const loop = `while [ ! -e /tmp/stop ]; do echo + | nc -w 30 %s 7000 2>&1 | grep -c '^[^ ]* [0-9]* 1$'; sleep 0.02; done >>/tmp/answers 2>&1 </dev/null &`
-	for _, node := range []string{"ams", "nyc"} {
-		w.peers[node].exec(fmt.Sprintf(loop+loop, w.Status.PodIP, w.service.Spec.ClusterIP))
+	clients := []*pod{w.peers["ams"], w.peers["nyc"]}
+	for _, p := range clients {
+		p.do("redial?to=" + w.counter())
+		p.do("redial?to=" + w.service.Spec.ClusterIP + ":7000")
 	}
-	for _, to := range []string{"fra", "nyc", "fra", "ams"} {
-		w.pod = w.migrate("--to-cluster", e.clusterOf(to), "--to-node", to)
+	for _, to := range []string{"fra", "nyc", "fra"} {
+		frozen := e.breakAt(to, "target.gate")
+		name := w.startMigration("--to-cluster", e.clusterOf(to), "--to-node", to)
+		frozen.await()
+		time.Sleep(time.Second) // the clients repeat their SYNs
+		frozen.release()
+		w.pod = e.moved(e.finished(w.cluster, name))
 		w.check("on " + to)
 	}
-	for _, node := range []string{"ams", "nyc"} {
-		answers := w.peers[node].exec("touch /tmp/stop; for i in $(seq 400); do pidof nc >/dev/null || break; sleep 0.1; done; sort /tmp/answers | uniq -c")
-		require.Regexp(t, `^ *[0-9]{2,} 1\n$`, answers, "how many connections from %s got no answer, and how many one", node)
+	start := e.stop("ams", kubelab.ControllerManager) // so that it is late to list the pod again
+	w.pod = w.migrate("--to-cluster", east, "--to-node", "ams")
+	start()
+	w.check("back at home")
+	for _, p := range clients {
+		e.eventually("the last connections end", func() error { _, err := p.tryHTTP("/do/redial"); return err })
+		result := p.state().Redialed
+		require.NoError(t, result.Err(), p.Name)
+		require.Positive(t, result.Answers)
 	}
 }
 

@@ -42,6 +42,8 @@ type State struct {
 	API    APIResult
 	// Dialed holds the results of the server's own clients, by address.
 	Dialed map[string]Result
+	// Redialed is the result of all short connections of the order "redial".
+	Redialed Result
 	// Corrupt is how many pages of the dirtied memory did not hold what was last written to them.
 	Corrupt int
 }
@@ -62,6 +64,9 @@ type Server struct {
 	events  map[string]int
 	clients map[string]*Client
 	idle    []net.Conn
+
+	redialing bool
+	redialers sync.WaitGroup
 }
 
 // NewServer returns a server with a new boot ID.
@@ -119,6 +124,7 @@ func (s *Server) ServeUDP(socket net.PacketConn) error {
 //	/do/watch?path=P             watches a file or directory
 //	/do/api?path=P               keeps getting P from the API server
 //	/do/dial?to=HOST:PORT        starts a Client of another server
+//	/do/redial?to=HOST:PORT      keeps opening short connections to another server; without an address, ends that
 //	/do/hold?to=HOST:PORT        opens a TCP connection and leaves it idle
 //	/do/dirty?mib=N&pages=R      allocates N MiB, and from then on rewrites R pages a second
 //	/do/ready?value=false        makes /ready fail
@@ -146,6 +152,8 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if c, err = Connect(r.Context(), new(net.Dialer).DialContext, query.Get("to")); err == nil {
 			s.locked(func() { s.clients[query.Get("to")] = c })
 		}
+	case "/do/redial":
+		s.redial(query.Get("to"))
 	case "/do/hold":
 		var conn net.Conn
 		if conn, err = new(net.Dialer).DialContext(r.Context(), "tcp", query.Get("to")); err == nil {

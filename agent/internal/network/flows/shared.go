@@ -68,7 +68,8 @@ func (t topology) anchoredAtPeer(f conntrack.Flow) bool {
 // returns reports whether a fixed pod of this node has reached the pod through a Service, without an alias. While the pod moves here from
 // another cluster, such packets pass this node twice, and look like those of a twin.
 func (t topology) returns(f conntrack.Flow) bool {
-	return !t.isPod(f.Orig.Src) && f.DNAT() && f.Orig.Src.Addr() == f.Reply.Dst.Addr() && t.self != 0 && t.peersNode(f) == t.self
+	local := !t.isPod(f.Orig.Src) && t.self != 0 && t.peersNode(f) == t.self
+	return local && f.State < conntrack.TimeWait && f.DNAT() && f.Orig.Src.Addr() == f.Reply.Dst.Addr()
 }
 
 // expired returns entries for the connections with fixed pods that have been idle for too long to have one.
