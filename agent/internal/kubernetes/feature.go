@@ -49,7 +49,7 @@ func New(
 		return f, err
 	}
 	connections, volumes := net.Flows.Kubelet(), projected.Volumes{Driver: d.driver}
-	policies := &policy.Kubelet{Node: n.Name, State: m.LastKnown, Policies: k.Policies, Log: log}
+	policies := &policy.Kubelet{Node: n.Name, State: m.LastKnown, Policies: k.Policies, File: n.RunPath("policies.json"), Log: log}
 	net.OnFlush(policies.Wake)
 	hooks := []mover.Hook{policies, probes, connections, mover.VolumeHold{Store: shim.Dir, Dir: n.StatePath(node.KubernetesMovesDir)}}
 	attachments := mover.Attachments{connections.Image(), volumes}

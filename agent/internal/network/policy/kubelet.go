@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"maps"
 	"net/netip"
+	"os"
 	"reflect"
 	"slices"
 	"sync"
@@ -42,6 +43,7 @@ type Kubelet struct {
 	Node     string
 	State    follow.State
 	Policies kube.Policies
+	File     string // keeps the last scope
 	Log      *slog.Logger
 
 	wake   task.Signal
@@ -78,26 +80,51 @@ func (k *Kubelet) sync(ctx context.Context) error {
 		moving = append(moving, m.(kube.Move))
 	}
 	v := k.State.View()
-	scope, unread := k.Policies.Scope(ctx, v, moving)
+	repaired := k.repair() // first, because the API server may be down
+	scope, err := k.Policies.Scope(ctx, v, moving)
+	if err != nil {
+		return errors.Join(err, repaired)
+	}
 	s := clusterPlan{PolicyScope: scope}
 	if len(scope.Policies) > 0 {
 		s.arriving = arrivingAt(k.Node, v)
 	}
-	switch {
-	case unread != nil && k.applied == nil:
-		return unread
-	case unread != nil: // a firewall's reload must still be repaired
-		s = *k.applied
+	if k.applied != nil && reflect.DeepEqual(s, *k.applied) {
+		return repaired
 	}
-	if k.applied != nil && reflect.DeepEqual(s, *k.applied) && k.stamp.Matches(0, Table) {
-		return unread
+	if err := k.install(s); err != nil {
+		return err
 	}
-	stamp, err := installScope(0, s)
+	if err := saveScope(k.File, scope); err != nil {
+		k.Log.Warn("could not save the NetworkPolicies for the next agent", "err", errors.Join(err, os.Remove(k.File)))
+	}
+	return nil
+}
+
+// repair installs the last plan again, of this agent or the previous one, if a firewall's reload has changed the table.
+func (k *Kubelet) repair() error {
+	if k.applied == nil {
+		scope, err := loadScope(k.File)
+		if errors.Is(err, os.ErrNotExist) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		return k.install(clusterPlan{PolicyScope: scope})
+	}
+	if k.stamp.Matches(0, Table) {
+		return nil
+	}
+	return k.install(*k.applied)
+}
+
+func (k *Kubelet) install(s clusterPlan) error {
+	stamp, err := installScope(s)
 	if err != nil {
-		return errors.Join(unread, fmt.Errorf("writing the nftables table %s: %w", Table, err))
+		return fmt.Errorf("writing the nftables table %s: %w", Table, err)
 	}
 	k.applied, k.stamp = &s, stamp
-	return unread
+	return nil
 }
 
 // Check finds nothing: the cluster's own checks cover its policies.
@@ -122,9 +149,9 @@ func (k *Kubelet) Finish(_ context.Context, m kube.Move, _ migrate.Role, _ bool)
 }
 
 // installScope makes the table match a scope, in one transaction.
-func installScope(netns int, s clusterPlan) (nft.Stamp, error) {
+func installScope(s clusterPlan) (nft.Stamp, error) {
 	if len(s.Policies) == 0 {
-		return "", nft.Remove(netns, Table)
+		return "", nft.Remove(0, Table)
 	}
 	p := plan{namespaces: map[string]labels.Set{}, arriving: s.arriving}
 	for _, policy := range s.Policies {
@@ -144,7 +171,7 @@ func installScope(netns int, s clusterPlan) (nft.Stamp, error) {
 	for _, pod := range s.Others {
 		all = append(all, podOf("", pod))
 	}
-	w, err := rewrite(netns)
+	w, err := rewrite(0)
 	if err != nil {
 		return "", err
 	}
@@ -189,7 +216,7 @@ func (t *table) addMoved(ingress, egress []allowList) {
 	t.Rule(t.filter("egress-input", nftables.ChainHookInput), from, jump(out.Name))
 	forward := t.filter("ingress-forward", nftables.ChainHookForward)
 	t.Rule(forward, nft.Input(eq, route.Device), nft.Output(eq, route.Device), nft.Accept()) // in transit
-	replies := t.chain("replies")                                                            // which only the source of a move has tracked
+	replies := t.chain("replies")                                                            // UDP answers that the source of a move forwards; only it knows the questions
 	t.addArrivals(replies)
 	t.Rule(forward, nft.DestinationPort(unix.IPPROTO_UDP, expr.CmpOpGte, firstEphemeralPort), jump(replies.Name))
 	t.Rule(forward, to, jump(in.Name))
