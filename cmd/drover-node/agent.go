@@ -99,7 +99,7 @@ func runAgent(ctx context.Context, s install.Settings, log *slog.Logger) error {
 	name, namespace := os.Getenv("NODE_NAME"), os.Getenv("POD_NAMESPACE")
 	reporter := member.NewReporter(clients, namespace, os.Getenv("POD_NAME"), name, podPath(statusFile), log)
 	m := &member.Member{Client: clients, Settings: s, Node: name, Namespace: namespace, Dir: install.Dir, Reporter: reporter, Log: log}
-	m.Chainer = &host.Chainer{CNI: cni, From: shim.BinDir}
+	m.Chainer = &host.Chainer{CNI: cni, From: shim.BinDir, Settings: s.CNI}
 	if service, err := netip.ParseAddrPort(apiService()); err == nil && service.Addr().Is4() {
 		m.APIService = service
 	}

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"fmt"
 	"sync"
 	"time"
@@ -17,8 +18,9 @@ const (
 
 // A Chainer keeps drover's plugin in the CNI's configuration. It is safe for concurrent use.
 type Chainer struct {
-	CNI  CNI
-	From string // the directory that has the plugin
+	CNI      CNI
+	From     string // the directory that has the plugin
+	Settings install.CNI
 
 	mu       sync.Mutex
 	edits    int
@@ -26,10 +28,16 @@ type Chainer struct {
 }
 
 // Chain calls [CNI.Chain] if that is needed, and returns the CNI's own plugins. It returns an [*install.UnfitError] while the CNI
-// keeps removing drover's.
+// keeps removing drover's. A CNI that is known not to work is left as it is.
 func (c *Chainer) Chain() (plugins []string, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if plugins, err = c.CNI.Plugins(); err != nil {
+		return nil, err
+	}
+	if _, unfit := c.Settings.Judge(plugins); unfit != nil {
+		return plugins, cmp.Or(c.CNI.copyForMovable(pluginEntry), unfit)
+	}
 	if time.Since(c.lastEdit) > calm {
 		c.edits = 0
 	}
@@ -40,11 +48,11 @@ func (c *Chainer) Chain() (plugins []string, err error) {
 		}
 		c.edits, c.lastEdit = c.edits+1, time.Now()
 	}
-	if err := c.CNI.CopyForMovable(); err != nil {
+	if err := c.CNI.copyForMovable(movableEntry); err != nil {
 		return nil, err
 	}
-	if plugins, err = c.CNI.Plugins(); err == nil && c.edits >= maxEdits {
-		err = &install.UnfitError{Reason: fmt.Sprintf("the CNI keeps removing %s from %s, so a moved pod would get the wrong address", plugin, file), Fix: install.KeepEntry}
+	if c.edits >= maxEdits {
+		return plugins, &install.UnfitError{Reason: fmt.Sprintf("the CNI keeps removing %s from %s, so a moved pod would get the wrong address", plugin, file), Fix: install.KeepEntry}
 	}
-	return plugins, err
+	return plugins, nil
 }

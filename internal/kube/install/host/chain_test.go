@@ -1,6 +1,7 @@
 package host
 
 import (
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -29,4 +30,18 @@ func TestCNIThatUndoesTheEntryIsFound(t *testing.T) {
 		_, err = c.Chain()
 		require.NoError(t, err)
 	})
+}
+
+func TestCNIThatCannotWorkIsLeftAlone(t *testing.T) {
+	cilium := map[string]string{"05-cilium.conflist": strings.ReplaceAll(conflist, "bridge", "cilium-cni")}
+	c := &Chainer{CNI: CNI{ConfDir: write(t, t.TempDir(), cilium), BinDir: write(t, t.TempDir(), map[string]string{plugin: "program"}), MovableDir: t.TempDir()}}
+	_, err := c.Chain()
+	require.ErrorContains(t, err, "its own eBPF maps")
+	require.Equal(t, cilium, files(t, c.CNI.ConfDir))
+	require.Contains(t, files(t, c.CNI.MovableDir)["10-movable.conflist"], pluginEntry, "pods start, with addresses that it delivers to")
+
+	c.Settings.Allow = []string{"cilium-cni"}
+	_, err = c.Chain()
+	require.NoError(t, err)
+	require.Contains(t, files(t, c.CNI.ConfDir)["05-cilium.conflist"], pluginEntry)
 }

@@ -22,8 +22,8 @@ func movableConfDir(c install.Cluster) string {
 	return install.Dir + "/net.d"
 }
 
-// CopyForMovable brings the copy up to date, if the node needs one.
-func (c CNI) CopyForMovable() error {
+// copyForMovable brings the copy up to date, with that entry for the plugin, if the node needs one.
+func (c CNI) copyForMovable(entry string) error {
 	if c.MovableDir == "" {
 		return nil
 	}
@@ -36,7 +36,7 @@ func (c CNI) CopyForMovable() error {
 		return err
 	}
 	ours, file := found[len(found)-1], filepath.Join(c.MovableDir, "10-movable.conflist")
-	want := slices.Concat(chained[:ours.start], []byte(movableEntry), chained[ours.end:])
+	want := slices.Concat(chained[:ours.start], []byte(entry), chained[ours.end:])
 	if old, _ := readConfig(file); bytes.Equal(old, want) {
 		return nil
 	}

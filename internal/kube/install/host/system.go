@@ -44,10 +44,15 @@ func (s System) Apply(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// The network managers have started before the files were there. Most nodes run only one of them.
-	_, _ = s.run(ctx, "usr/bin/networkctl", "reload"), s.run(ctx, "usr/bin/nmcli", "general", "reload", "conf")
+	for unit, reload := range map[string][]string{ // they have started before the files were there
+		"systemd-networkd": {"usr/bin/networkctl", "reload"}, "NetworkManager": {"usr/bin/nmcli", "general", "reload", "conf"},
+	} {
+		if s.run(ctx, "usr/bin/systemctl", "is-active", unit) == nil {
+			err = errors.Join(err, s.run(ctx, reload[0], reload[1:]...))
+		}
+	}
 	// With prefixes instead of a file's name, all files count in their order. The router sets ip_forward itself.
-	return errors.Join(
+	return errors.Join(err,
 		s.run(ctx, "usr/lib/systemd/systemd-modules-load", "drover.conf"),
 		s.run(ctx, "usr/lib/systemd/systemd-sysctl",
 			"--prefix=fs.pipe-max-size", "--prefix=fs.inotify.max_user_instances", "--prefix=net.ipv4.conf.all.send_redirects"),

@@ -32,6 +32,12 @@ func TestNodeWithSystemdGetsThePackagesSettings(t *testing.T) {
 		}
 	}
 
+	write(t, s.Root, map[string]string{"usr/bin/systemctl": "#!/bin/sh\ntest $2 = NetworkManager"})
+	require.NoError(t, os.Chmod(filepath.Join(s.Root, "usr/bin/systemctl"), 0o700))
+	err = s.Apply(t.Context())
+	require.ErrorContains(t, err, "nmcli", "a manager that runs must be reloaded")
+	require.NotContains(t, err.Error(), "networkctl")
+
 	require.NoError(t, s.Remove())
 	require.Equal(t, map[string]string{"other.conf": ""}, files(t, filepath.Join(s.Root, "run/sysctl.d")))
 }
