@@ -65,7 +65,7 @@ func runBenchKubernetes(cmd *cobra.Command, o kubedemo.Options) error {
 	var hosts demo.Result
 	if err == nil {
 		fmt.Fprintln(progress, "the same between plain hosts:")
-		hosts, err = demo.Run(ctx, demo.Options{Name: o.Name, Sites: 2, Conditions: o.Conditions, Moves: o.Moves, Fill: o.Fill}, newDemoScreen(progress, nil))
+		hosts, err = demo.Run(ctx, demo.Options{Name: o.Name, Sites: 2, Conditions: o.Conditions, Moves: o.Moves, Fill: o.Fill, HostPort: true}, newDemoScreen(progress, nil))
 	}
 	if err != nil && ctx.Err() != nil {
 		return errInterrupted

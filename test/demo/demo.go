@@ -24,6 +24,8 @@ type Options struct {
 	Conditions wan.Conditions
 	Moves      int
 	Fill       int64 // bytes of random data in the Redis
+	// HostPort makes the client connect through a port of the first site, as it does through a NodePort.
+	HostPort bool
 }
 
 // Result is what a demonstration found. Its JSON names are stable.
@@ -94,12 +96,20 @@ func show(ctx context.Context, o Options, l *lab.Lab, image string, s Screen, r 
 	}
 	client := api.NewClient(socket)
 	defer client.Close()
-	pod, err := Deploy(ctx, client, "redis", image, workload.Redis)
+	manifest := workload.Redis
+	if o.HostPort {
+		manifest = fmt.Appendf(nil, "%s      ports: [{containerPort: 6379, hostPort: 6379}]\n", manifest)
+	}
+	pod, err := Deploy(ctx, client, "redis", image, manifest)
 	if err != nil {
 		return err
 	}
 	s.Say(fmt.Sprintf("pod %s runs on %s with the address %s", pod.Name, pod.Node, pod.Address))
-	counter, err := workload.NewCounter(ctx, l.Dialer(lab.ClientSite), net.JoinHostPort(pod.Address, "6379"))
+	host := pod.Address
+	if o.HostPort {
+		host = l.Sites()[0].Address.String()
+	}
+	counter, err := workload.NewCounter(ctx, l.Dialer(lab.ClientSite), net.JoinHostPort(host, "6379"))
 	if err != nil {
 		return err
 	}
