@@ -58,6 +58,8 @@ overlay:
   vni: 4088
   # UDP port. Default: 4789, and for wireguard 51820, which takes the next one too, while keys are changed.
   port: 4789
+  # With wireguard, the port of VXLAN inside the tunnels. 0 means 4789.
+  innerPort: 0
 
 # Whether hosts outside the mesh may use this node as their way to pods even if other nodes can't reach them: pods see this
 # node's address instead of theirs, and answer by it. Default: false.

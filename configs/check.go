@@ -58,6 +58,7 @@ func (c *Config) check(doc *document) {
 	k.oneOf("overlay.backend", string(c.Overlay.Backend), names(state.Backends())...)
 	k.assert(c.Overlay.Port > 0 || doc.places["overlay.port"].Line == 0, "overlay.port", "0 is no port")
 	k.assert(c.Overlay.Port == 0 || c.Overlay.Port != c.Address.Port(), "overlay.port", "%d is the port of address too", c.Overlay.Port)
+	k.innerPort(c)
 	if c.Overlay.Backend == state.WireGuard {
 		next := c.Overlay.Port + 1
 		k.assert(next != 0, "overlay.port", "%d has no next one, which WireGuard takes while keys are changed", c.Overlay.Port)
@@ -94,6 +95,15 @@ func (c *Config) check(doc *document) {
 	k.metrics(c)
 	k.bgp(c)
 	k.neighbors(c)
+}
+
+func (k checker) innerPort(c *Config) {
+	const field = "overlay.innerPort"
+	if o := c.Overlay; o.InnerPort != 0 {
+		outer := cmp.Or(o.Port, overlayPort(o.Backend))
+		k.assert(o.Backend == state.WireGuard, field, "only the backend wireguard has one; use overlay.port")
+		k.assert(!slices.Contains([]uint16{outer, outer + 1, c.Address.Port(), c.gossip().Port()}, o.InnerPort), field, "%d is the port of WireGuard, address or gossip too", o.InnerPort)
+	}
 }
 
 func (k checker) metrics(c *Config) {

@@ -126,6 +126,16 @@ type Overlay struct {
 	// Port is the overlay's port, the same on all nodes. It defaults to 4789, or 51820 for WireGuard, which also uses the next
 	// port to rotate keys.
 	Port uint16 `yaml:"port" want:"a UDP port from 1 to 65535"`
+	// InnerPort is the port of VXLAN inside WireGuard, the same on all nodes. It defaults to 4789.
+	InnerPort uint16 `yaml:"innerPort" want:"a UDP port, or 0 for the default"`
+}
+
+// VXLANPort returns the port of the overlay's VXLAN packets, whether or not tunnels carry them.
+func (o Overlay) VXLANPort() uint16 {
+	if o.Backend != state.WireGuard {
+		return o.Port
+	}
+	return cmp.Or(o.InnerPort, overlayPort(state.VXLAN))
 }
 
 // overlayPort returns a backend's standard or conventional port.

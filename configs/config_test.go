@@ -197,6 +197,8 @@ func TestWrongValues(t *testing.T) {
 		{"VNI in quotes", minimal + `overlay: {vni: "4088"}`, `overlay.vni: "4088" is not valid`},
 		{"overlay port too large", minimal + "overlay: {port: 65536}", "overlay.port: the number 65536 is not valid"},
 		{"overlay on the QUIC port", minimal + "overlay: {port: 7400}", "is the port of address too"},
+		{"inner port without tunnels", minimal + "overlay: {innerPort: 7404}", "only the backend wireguard has one"},
+		{"inner port of the tunnels", minimal + "overlay: {backend: wireguard, innerPort: 51821}", "51821 is the port of WireGuard"},
 		{"unknown in overlay", minimal + "overlay:\n  vnid: 3\n", `agent.yaml:5:3: unknown field "vnid" in overlay; did you mean "vni"?`},
 		{"overlay is a number", minimal + "overlay: 4088", "overlay: the number 4088 is not valid"},
 		{"relative path", minimal + "stateDir: var", `stateDir: "var" is not valid`},

@@ -52,6 +52,9 @@ func (c Config) Format() []byte {
 	if p := c.Overlay.Port; p != 0 && p != overlayPort(c.Overlay.Backend) {
 		overlay = append(overlay, fmt.Sprintf("port: %d", p))
 	}
+	if c.Overlay.InnerPort != 0 {
+		overlay = append(overlay, fmt.Sprintf("innerPort: %d", c.Overlay.InnerPort))
+	}
 	if len(overlay) > 0 {
 		line("overlay", "{"+strings.Join(overlay, ", ")+"}")
 	}

@@ -21,7 +21,7 @@ trafficWindow: 30s
 podCIDR: 10.99.0.0/16
 podCIDR6: fd00:10:99::/64
 trust: open
-overlay: {backend: wireguard, vni: 7, port: 8}
+overlay: {backend: wireguard, vni: 7, port: 8, innerPort: 10}
 bgp:
   asn: 4200000000
   announce: [podCIDR, loadBalancers]

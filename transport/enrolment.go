@@ -165,7 +165,8 @@ type Settings struct {
 	Backend     state.Backend    `json:"backend,omitempty"` // "" is VXLAN
 	OverlayVNI  uint32           `json:"overlayVNI"`
 	OverlayPort uint16           `json:"overlayPort"`
-	Gossip      []netip.AddrPort `json:"gossip"` // addresses of nodes to join gossip through
+	InnerPort   uint16           `json:"innerPort,omitempty"` // of VXLAN inside WireGuard; 0 is the default
+	Gossip      []netip.AddrPort `json:"gossip"`              // addresses of nodes to join gossip through
 	// Servers is set in a strict mesh, see [ServersFile].
 	Servers []Server `json:"servers,omitempty"`
 }

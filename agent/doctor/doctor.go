@@ -55,6 +55,7 @@ type Config struct {
 	Address     netip.Addr // this host's source address for pod traffic to other nodes; invalid if unknown
 	Overlay     state.Backend
 	OverlayPort uint16       // UDP; 0 if it isn't known
+	InnerPort   uint16       // of VXLAN inside WireGuard; 0 for the default
 	PodCIDR     netip.Prefix // IPv4 addresses of pods; invalid if they aren't known
 	PodCIDR6    netip.Prefix // IPv6 addresses of pods; invalid if they have none
 	Systemd     bool         // systemd creates the cgroups of pods

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -12,7 +13,7 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// vxlanPort is the VXLAN port inside WireGuard tunnels.
+// vxlanPort is the default VXLAN port inside WireGuard tunnels.
 const vxlanPort = 4789
 
 func tryOverlayPort(cfg Config) error {
@@ -24,7 +25,7 @@ func tryOverlayPort(cfg Config) error {
 			return err
 		}
 	}
-	return tryVXLANPort(vxlanPort)
+	return tryVXLANPort(int(cmp.Or(cfg.InnerPort, vxlanPort)))
 }
 
 // tryTunnelPort checks that a port is free, unless drover's own device already uses it.

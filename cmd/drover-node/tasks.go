@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"net/netip"
 	"os"
 	"path/filepath"
 
@@ -60,7 +61,7 @@ func check(ctx context.Context, s install.Settings, log *slog.Logger) doctor.Rep
 	c, file := nodeConfig()
 	report := doctor.Examine(ctx, doctor.Real{}, doctor.Config{
 		Kubernetes: true, File: file, StateDir: c.StateDir, RunDir: c.RunDir, Address: c.Address.Addr(),
-		Overlay: c.Overlay.Backend, OverlayPort: c.Overlay.Port, PodCIDR: c.PodCIDR,
+		Overlay: c.Overlay.Backend, OverlayPort: c.Overlay.Port, InnerPort: c.Overlay.InnerPort, PodCIDR: c.PodCIDR,
 	})
 	add := func(check, found, why string, err error) {
 		f := doctor.Finding{Check: check, Level: doctor.OK, Found: found, Why: why}
@@ -87,7 +88,18 @@ func check(ctx context.Context, s install.Settings, log *slog.Logger) doctor.Rep
 		file, err = cni.Check()
 	}
 	add("CNI", "drover-cni is last in "+file, "the plugin gives a moved pod its address", err)
+	if movable := s.Cluster.MovableCIDR; movable.IsValid() {
+		add("movable pods", "the firewall forwards "+movable.String(), "the CNI does not open it for their network", checkForwarding(movable))
+	}
 	return report
+}
+
+func checkForwarding(network netip.Prefix) error {
+	chain, err := doctor.Real{}.Refuses(network)
+	if err != nil || chain == "" {
+		return err
+	}
+	return &install.UnfitError{Reason: fmt.Sprintf("%s drops packets forwarded for %s", chain, network), Fix: "accept that network there, as a source and as a destination"}
 }
 
 // remove undoes all that drover has done to the node.

@@ -100,7 +100,7 @@ func askAgent(ctx context.Context, socket string, settings *doctor.Config) {
 // hostSettings extracts the settings that the host checks depend on.
 func hostSettings(c configs.Config) doctor.Config {
 	return doctor.Config{
-		StateDir: c.StateDir, RunDir: c.RunDir, Address: c.Address.Addr(), Overlay: c.Overlay.Backend, OverlayPort: c.Overlay.Port,
+		StateDir: c.StateDir, RunDir: c.RunDir, Address: c.Address.Addr(), Overlay: c.Overlay.Backend, OverlayPort: c.Overlay.Port, InnerPort: c.Overlay.InnerPort,
 		PodCIDR: c.PodCIDR, PodCIDR6: c.PodCIDR6, Systemd: c.CgroupDriver == configs.Systemd,
 	}
 }

@@ -231,7 +231,7 @@ func (n *joiningNode) saveAdmission(ctx context.Context, m machine, p nodeFiles,
 		c.Role = configs.Server
 	}
 	c.Join, c.PodCIDR, c.PodCIDR6 = a.Settings.Gossip, a.Settings.PodCIDR, a.Settings.PodCIDR6
-	c.Overlay = configs.Overlay{Backend: cmp.Or(a.Settings.Backend, state.VXLAN), VNI: a.Settings.OverlayVNI, Port: a.Settings.OverlayPort}
+	c.Overlay = configs.Overlay{Backend: cmp.Or(a.Settings.Backend, state.VXLAN), VNI: a.Settings.OverlayVNI, Port: a.Settings.OverlayPort, InnerPort: a.Settings.InnerPort}
 	saveFailed := func(err error) error {
 		return api.Errorf(api.FailedPrecondition, what, "the mesh has admitted this host, but saving its configuration failed: %w", err).
 			WithCure("fix that, then run the same command again to resume")

@@ -22,7 +22,7 @@ mesh:
   trust: strict
   # The pod network of plain hosts in the mesh. It must not overlap that of any cluster.
   podCIDR: 10.88.0.0/16
-  # A new mesh's ports for gossip (UDP and TCP) and for pod traffic (UDP; wireguard takes the next one too). Set them alike in all
+  # A new mesh's ports for gossip (UDP and TCP) and for pod traffic (UDP; wireguard takes the next two too). Set them alike in all
   # clusters. A mesh that exists keeps its own.
   newPorts: {gossip: 7401, overlay: 7402}
   # The port on each node's InternalIP for moves and Raft, both UDP and TCP.

@@ -234,7 +234,7 @@ const maxContacts = 8
 func Settings(c configs.Config, v state.View) transport.Settings {
 	s := transport.Settings{
 		PodCIDR: c.PodCIDR, PodCIDR6: v.PodCIDR6(), Backend: c.Overlay.Backend, OverlayVNI: c.Overlay.VNI, OverlayPort: c.Overlay.Port,
-		Gossip: []netip.AddrPort{c.Gossip}, Servers: cluster.TrustedServers(v),
+		InnerPort: c.Overlay.InnerPort, Gossip: []netip.AddrPort{c.Gossip}, Servers: cluster.TrustedServers(v),
 	}
 	if v.PodCIDR().IsValid() {
 		s.PodCIDR = v.PodCIDR()

@@ -27,7 +27,7 @@ type Devices struct {
 func Open(ctx context.Context, c configs.Config, detach []string, log *slog.Logger) (*Devices, error) {
 	config := route.Config{
 		Node: c.Node, Underlay: c.Address.Addr(), PodCIDR: c.PodCIDR,
-		VNI: int(c.Overlay.VNI), Port: int(c.Overlay.Port), Ethernet: c.Overlay.Backend == state.Routed, Gateway: c.Gateway, Log: log.With("part", "route"),
+		VNI: int(c.Overlay.VNI), Port: int(c.Overlay.VXLANPort()), Ethernet: c.Overlay.Backend == state.Routed, Gateway: c.Gateway, Log: log.With("part", "route"),
 	}
 	r := &Devices{}
 	if c.Overlay.Backend == state.WireGuard {
@@ -35,9 +35,9 @@ func Open(ctx context.Context, c configs.Config, detach []string, log *slog.Logg
 		if err != nil {
 			return nil, err
 		}
-		config.Port, config.Tunnelled = route.DefaultPort, tunnel.Overhead // the configured port is the tunnels'
+		config.Tunnelled = tunnel.Overhead
 		r.Tunnels, err = tunnel.Open(tunnel.Config{
-			Dir: filepath.Join(c.StateDir, "tunnels"), Port: c.Overlay.Port, VXLAN: route.DefaultPort, VNI: c.Overlay.VNI,
+			Dir: filepath.Join(c.StateDir, "tunnels"), Port: c.Overlay.Port, VXLAN: c.Overlay.VXLANPort(), VNI: c.Overlay.VNI,
 			Program: slices.Concat(detach, program), Log: log.With("part", "tunnel"),
 		})
 		if err != nil {

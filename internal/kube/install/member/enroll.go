@@ -90,6 +90,9 @@ func (m *Member) tryEnroll(ctx context.Context) (record, error) {
 	founder, mesh := r, m.Settings.Mesh
 	founder.Founder, founder.GossipPort = true, mesh.NewPorts.Gossip
 	founder.Mesh = transport.Settings{PodCIDR: mesh.PodCIDR, Backend: mesh.Overlay, OverlayPort: mesh.NewPorts.Overlay}
+	if mesh.Overlay == state.WireGuard && mesh.NewPorts.Overlay != 0 { // Calico drops 4789 even inside a tunnel
+		founder.Mesh.InnerPort = mesh.NewPorts.Overlay + 2
+	}
 	if _, _, err := m.config(founder); err != nil { // any node checks the settings this way before it uses a token
 		return r, err
 	}

@@ -139,7 +139,7 @@ func (m *Member) config(r record) (configs.Config, []byte, error) {
 	c.Node, c.Identity, c.Labels = r.Name, m.identity(), map[string]string{install.ClusterLabel: r.Kubernetes.Cluster}
 	c.Address, c.Gossip = netip.AddrPortFrom(r.Addr, m.Settings.Mesh.Port), netip.AddrPortFrom(r.Addr, m.gossipPort(r))
 	c.Join, c.PodCIDR, c.PodCIDR6 = r.Mesh.Gossip, r.Mesh.PodCIDR, r.Mesh.PodCIDR6
-	c.Overlay.Port = r.Mesh.OverlayPort
+	c.Overlay.Port, c.Overlay.InnerPort = r.Mesh.OverlayPort, r.Mesh.InnerPort
 	if r.Mesh.Backend != "" {
 		c.Overlay.Backend = r.Mesh.Backend
 	}

@@ -139,6 +139,18 @@ func TestAMeshKeepsItsPorts(t *testing.T) {
 	}
 }
 
+func TestANewMeshAvoidsCalicosPortInsideWireGuard(t *testing.T) {
+	for created, want := range map[install.Ports]uint16{{}: 4789, {Gossip: 7401, Overlay: 7402}: 7404} {
+		m := newAPIServer(t).member(t, "a")
+		m.Settings.Mesh.Overlay = state.WireGuard
+		for _, m.Settings.Mesh.NewPorts = range []install.Ports{created, {Gossip: 9001, Overlay: 9002}} {
+			c, _, err := m.Start(t.Context())
+			require.NoError(t, err)
+			require.Equal(t, want, c.Overlay.VXLANPort())
+		}
+	}
+}
+
 func TestBadSettingsCreateNoMesh(t *testing.T) {
 	for want, spoil := range map[string]func(*install.Settings){
 		"overlaps the mesh's own pod network": func(s *install.Settings) { s.Mesh.PodCIDR = netip.MustParsePrefix("10.0.0.0/8") },
