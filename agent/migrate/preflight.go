@@ -76,6 +76,8 @@ type Facts struct {
 	Profiles map[string]bool `json:"profiles,omitempty"`
 	// Echoes says that the current host answers probes on the overlay. Older releases don't.
 	Echoes bool `json:"echoes,omitempty"`
+	// PeerNodes are the other nodes that carry the pod's connections, and that answer the current host's probes.
+	PeerNodes []string `json:"peer_nodes,omitempty"`
 }
 
 // Imaged returns an upper bound on the bytes of memory that stay in the images even if memory is sent as pages.

@@ -5,14 +5,15 @@
 package echo
 
 import (
-	"bytes"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/mdlayher/socket"
@@ -82,24 +83,28 @@ func answerAll(ctx context.Context) error {
 	}
 }
 
-// Passes reports whether the node with that underlay address answers a probe in time.
-func Passes(ctx context.Context, node netip.Addr, timeout time.Duration) (bool, error) {
+// Silent returns those of the nodes, by their underlay addresses, that answer no probe in time.
+func Silent(ctx context.Context, nodes []netip.Addr, timeout time.Duration) ([]netip.Addr, error) {
 	conn, to, err := open()
 	if err != nil {
-		return false, err
+		return nil, err
 	}
 	defer conn.Close()
-	probe, frame := append([]byte{question}, rand.Text()[:frameSize-1]...), make([]byte, frameSize)
-	for deadline := time.Now().Add(timeout); time.Now().Before(deadline) && ctx.Err() == nil; {
-		_ = conn.Sendto(ctx, probe, 0, to(node)) // like a loss on the way
+	waiting, frame := map[string]netip.Addr{}, make([]byte, frameSize)
+	for _, node := range nodes {
+		waiting[rand.Text()[:frameSize-1]] = node
+	}
+	for deadline := time.Now().Add(timeout); len(waiting) > 0 && time.Now().Before(deadline) && ctx.Err() == nil; {
+		for nonce, node := range waiting {
+			_ = conn.Sendto(ctx, append([]byte{question}, nonce...), 0, to(node)) // like a loss on the way
+		}
 		round, cancel := context.WithTimeout(ctx, resendEvery)
-		for round.Err() == nil {
-			if n, _, err := conn.Recvfrom(round, frame, 0); err == nil && n == frameSize && frame[0] == answer && bytes.Equal(frame[1:], probe[1:]) {
-				cancel()
-				return true, nil
+		for len(waiting) > 0 && round.Err() == nil {
+			if n, _, err := conn.Recvfrom(round, frame, 0); err == nil && n == frameSize && frame[0] == answer {
+				delete(waiting, string(frame[1:]))
 			}
 		}
 		cancel()
 	}
-	return false, ctx.Err()
+	return slices.SortedFunc(maps.Values(waiting), netip.Addr.Compare), ctx.Err()
 }

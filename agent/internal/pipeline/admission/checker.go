@@ -13,7 +13,6 @@ import (
 
 	"github.com/drover-mesh/drover/agent/checkpoint"
 	"github.com/drover-mesh/drover/agent/criu"
-	"github.com/drover-mesh/drover/agent/doctor"
 	"github.com/drover-mesh/drover/agent/internal/custody/fencing"
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/node"
@@ -82,12 +81,13 @@ func (ck *Checker) Check(ctx context.Context, p migrate.Plan, f migrate.Facts) (
 	if err := out.addresses(p.Pod.Addrs()); err != nil {
 		return out.offer, err
 	}
-	out.firewall(p.Pod.Addrs())
 	if err := f.Ruleset.Try(); err != nil {
 		out.refuse("install the netfilter modules that the source has", "its kernel refuses the rules in the pod's network: %v", err)
 	}
 	// A standby or a restore is not refused for these, because the pod's state is at stake there.
-	if moves := p.Source != p.Target && p.ID != node.CaptureID(p.Pod.UID); moves {
+	moves := p.Source != p.Target && p.ID != node.CaptureID(p.Pod.UID)
+	out.firewall(p.Pod.Addrs(), moves)
+	if moves {
 		if err := errors.Join(out.profiles(f, confine.Profiles), ck.checkReachable(ctx, out, p, f)); err != nil {
 			return out.offer, err
 		}
@@ -239,19 +239,6 @@ func (out *findings) profiles(f migrate.Facts, list string) error {
 		out.refuse("load that profile there, or choose a node that has it", "it lacks the AppArmor profile %.200s, which confines the pod", name)
 	}
 	return err
-}
-
-// firewall warns if a packet filter would make the pod unreachable.
-func (out *findings) firewall(addrs []netip.Addr) {
-	for _, addr := range addrs {
-		if !addr.Is4() {
-			continue
-		}
-		// An error needs no warning: a kernel without nf_tables has no such filter.
-		if chain, err := (doctor.Real{}).Refuses(netip.PrefixFrom(addr, 32)); err == nil && chain != "" {
-			out.warn("the firewall of %s (%s) drops packets forwarded to %s, so the pod will be unreachable there; run drover doctor there for the fix", out.node, chain, addr)
-		}
-	}
 }
 
 // older compares the major and minor numbers of two versions. It returns false if either does not parse.

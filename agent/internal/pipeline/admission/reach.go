@@ -3,8 +3,12 @@ package admission
 import (
 	"context"
 	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
 	"time"
 
+	"github.com/drover-mesh/drover/agent/doctor"
 	"github.com/drover-mesh/drover/agent/internal/network/echo"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/route"
@@ -22,23 +26,54 @@ func (ck *Checker) checkReachable(ctx context.Context, out *findings, p migrate.
 		out.note("pod traffic to %s was not tested, because its drover is older", p.Source)
 		return nil
 	}
-	passes, err := echo.Passes(ctx, source.Addr.Addr(), probeTimeout)
-	if err == nil && !passes {
-		out.refuse(overlayFix(ck.Overlay), "pod traffic does not pass between it and %s (%s): the overlay carried no probe there and back in %v",
-			p.Source, source.Addr.Addr(), probeTimeout)
+	names := map[netip.Addr]string{}
+	for _, n := range ck.View().Nodes() {
+		if n.Name == p.Source || n.Name != p.Target && slices.Contains(f.PeerNodes, n.Name) {
+			names[n.Addr.Addr()] = n.Name
+		}
 	}
-	return err
+	silent, err := echo.Silent(ctx, slices.Collect(maps.Keys(names)), probeTimeout)
+	if err != nil || len(silent) == 0 {
+		return err
+	}
+	const reason = "pod traffic does not pass between it and %s (%s)%s: the overlay carried no probe there and back in %v"
+	if addr := source.Addr.Addr(); slices.Contains(silent, addr) {
+		out.refuse(overlayFix(ck.Overlay), reason, p.Source, addr, "", probeTimeout)
+		return nil
+	}
+	for _, addr := range silent {
+		out.refuse(overlayFix(ck.Overlay), reason, names[addr], addr, ", with which the pod has connections", probeTimeout)
+	}
+	return nil
+}
+
+// firewall finds a packet filter that would make the pod unreachable. It only warns unless the pod can stay where it is.
+func (out *findings) firewall(addrs []netip.Addr, moves bool) {
+	for _, addr := range addrs {
+		if !addr.Is4() {
+			continue
+		}
+		const fix = "accept the pod's network in that chain; see docs/network/network.md#firewalls"
+		switch chain, err := (doctor.Real{}).Refuses(netip.PrefixFrom(addr, 32)); {
+		case err != nil || chain == "": // a kernel without nf_tables has no such filter
+		case moves:
+			out.refuse(fix, "its firewall (%s) drops packets forwarded to %s, so the pod would be unreachable", chain, addr)
+		default:
+			out.warn("the firewall of %s (%s) drops packets forwarded to %s, so the pod will be unreachable there; %s", out.node, chain, addr, fix)
+		}
+	}
 }
 
 func overlayFix(o configs.Overlay) string {
-	const calico = "; Calico with VXLAN drops port 4789 from hosts outside its cluster"
-	switch {
-	case o.Backend == state.Routed:
+	fix := fmt.Sprintf("open UDP port %d between the nodes", o.Port)
+	switch o.Backend {
+	case state.Routed:
 		return "the overlay routed needs one Ethernet for all nodes, which lets a host use a second MAC address"
-	case o.Backend == state.WireGuard:
-		return fmt.Sprintf("open UDP ports %d and %d between the nodes, and UDP port %d on the devices drover-wg0 and drover-wg1%s", o.Port, o.Port+1, route.DefaultPort, calico)
-	case o.Port == route.DefaultPort:
-		return fmt.Sprintf("open UDP port %d between the nodes%s", o.Port, calico)
+	case state.WireGuard:
+		fix = fmt.Sprintf("open UDP ports %d and %d between the nodes, and UDP port %d on the devices drover-wg0 and drover-wg1", o.Port, o.Port+1, o.VXLANPort())
 	}
-	return fmt.Sprintf("open UDP port %d between the nodes", o.Port)
+	if o.VXLANPort() == route.DefaultPort {
+		fix += "; Calico with VXLAN drops port 4789 from hosts outside its cluster"
+	}
+	return fix
 }

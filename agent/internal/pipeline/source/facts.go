@@ -27,6 +27,9 @@ func (s *Source) Facts(ctx context.Context, p state.Pod) (migrate.Facts, error) 
 		facts.Echoes = true
 		facts.Profiles, err = confine.InUse("/proc", process.IDs(s.Driver, p), confine.Profiles)
 	}
+	if err == nil {
+		facts.PeerNodes, err = s.reachedPeers(ctx, p)
+	}
 	if why := cmp.Or(s.Sharing.CheckLeftBehind(p), s.Sharing.CheckDescriptors(p)); why != nil {
 		facts.Refusals = append(facts.Refusals, migrate.Refusal{Node: s.Node.Name, Reason: why.Error(), Cure: "try again when one of the pods has stopped"})
 	}

@@ -1,0 +1,34 @@
+package source
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/drover-mesh/drover/agent/internal/network/echo"
+	"github.com/drover-mesh/drover/state"
+)
+
+// peerTimeout is how long a node that is down delays a move. It outlasts a round trip by satellite.
+const peerTimeout = time.Second
+
+// reachedPeers returns the nodes that carry a pod's connections, and that answer a probe. The others lose nothing by a move, or are too
+// old to answer.
+func (s *Source) reachedPeers(ctx context.Context, p state.Pod) (names []string, err error) {
+	nodes, err := s.Flows.PeerNodes(p)
+	if err != nil || len(nodes) == 0 {
+		return nil, err
+	}
+	var addrs []netip.Addr
+	for _, n := range nodes {
+		addrs = append(addrs, n.Addr.Addr())
+	}
+	silent, err := echo.Silent(ctx, addrs, peerTimeout)
+	for _, n := range nodes {
+		if !slices.Contains(silent, n.Addr.Addr()) {
+			names = append(names, n.Name)
+		}
+	}
+	return names, err
+}
