@@ -108,7 +108,7 @@ func TestHandlerIsAddedOnceAndRemovedExactly(t *testing.T) {
 			config, err := d.inEffect(t.Context(), d.config)
 			require.NoError(t, err)
 			require.Equal(t, c.systemd, config.Containerd.Runtimes["drover"].Options.SystemdCgroup)
-			require.Equal(t, runcType, config.defaultHandler().Type, "containerd 1.7 needs the default handler in the file")
+			require.Equal(t, runcType, config.model("").Type, "containerd 1.7 needs the default handler in the file")
 
 			for range 2 {
 				require.NoError(t, d.RemoveHandler(t.Context()))
