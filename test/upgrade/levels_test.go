@@ -166,3 +166,17 @@ func openLevel9(t *testing.T, level9 string) {
 		assert.Contains(t, kinds, kind)
 	}
 }
+
+func TestRaftFilesOfLevel10Open(t *testing.T) {
+	const level10 = "4572b67f"
+	found, err := quorum.Inspect(fixture.Unpack(t, level10, "raft"), slog.New(slog.DiscardHandler))
+	require.NoError(t, err)
+	for _, name := range []string{"ams", "fra"} { // from the snapshot, and from the log
+		n, _ := found.View.Node(name)
+		assert.Equal(t, "10.42.0.0/16", n.Kubernetes.SharedCIDR.String())
+	}
+	var snapshot bytes.Buffer
+	require.NoError(t, found.View.Snapshot(&snapshot))
+	assert.JSONEq(t, string(read(t, "testdata/"+level10, "state.json")), snapshot.String(), "a field is lost")
+	assert.Contains(t, roundTripCommands(t, "testdata/"+level10), state.KindJoinCluster)
+}
