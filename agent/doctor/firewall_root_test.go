@@ -3,6 +3,7 @@
 package doctor
 
 import (
+	"errors"
 	"fmt"
 	"net/netip"
 	"os/exec"
@@ -53,8 +54,25 @@ END`
 				}
 				chain, err := Real{}.Refuses(netip.MustParsePrefix("10.88.0.0/16"))
 				assert.Equal(t, x.refuses, chain)
-				return err
+				surely, surelyErr := Real{}.SurelyRefuses(netip.MustParsePrefix("10.88.0.0/16"))
+				assert.Equal(t, x.refuses, surely)
+				return errors.Join(err, surelyErr)
 			}))
 		})
+	}
+}
+
+func TestARuleThatMayAdmitPodsRefusesNoMove(t *testing.T) {
+	for _, rule := range []string{
+		`iifname { "drover-vx", "lan" } accept`, `iifname != "wan" accept`, `iifname vmap { "drover-vx": accept }`, `meta mark 7 accept`, `tcp dport 80 accept`,
+	} {
+		require.NoError(t, inNamespaces(unix.CLONE_NEWNET, func() error {
+			if out, err := exec.Command("nft", "table inet f { chain f { type filter hook forward priority 0; policy drop; "+rule+"; }; }").CombinedOutput(); err != nil {
+				return fmt.Errorf("%w: %s", err, out)
+			}
+			chain, err := Real{}.SurelyRefuses(netip.MustParsePrefix("10.88.0.0/16"))
+			assert.Empty(t, chain, rule)
+			return err
+		}))
 	}
 }

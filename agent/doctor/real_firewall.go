@@ -12,7 +12,12 @@ import (
 )
 
 // Refuses implements Host. It sees the rules of nft and iptables-nft, but not those of iptables-legacy.
-func (Real) Refuses(pods netip.Prefix) (string, error) {
+func (Real) Refuses(pods netip.Prefix) (string, error) { return refusingChain(pods, false) }
+
+// SurelyRefuses is Refuses, except that it gives the benefit of the doubt to the rules that it can't judge.
+func (Real) SurelyRefuses(pods netip.Prefix) (string, error) { return refusingChain(pods, true) }
+
+func refusingChain(pods netip.Prefix, lenient bool) (string, error) {
 	conn, err := nftables.New()
 	if err != nil {
 		return "", fmt.Errorf("connecting to nftables: %w", err)
@@ -21,7 +26,7 @@ func (Real) Refuses(pods netip.Prefix) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("listing the nftables chains: %w", explain(err))
 	}
-	f := firewall{conn: conn, chains: chains, pods: pods}
+	f := firewall{conn: conn, chains: chains, pods: pods, lenient: lenient}
 	for _, c := range chains {
 		ours := c.Table.Family == nftables.TableFamilyIPv4 || c.Table.Family == nftables.TableFamilyINet
 		if !ours || c.Hooknum == nil || *c.Hooknum != *nftables.ChainHookForward {
@@ -39,9 +44,10 @@ var families = map[nftables.TableFamily]string{nftables.TableFamilyIPv4: "ip", n
 
 // firewall evaluates the host's nftables rules for pod traffic.
 type firewall struct {
-	conn   *nftables.Conn
-	chains []*nftables.Chain
-	pods   netip.Prefix
+	conn    *nftables.Conn
+	chains  []*nftables.Chain
+	pods    netip.Prefix
+	lenient bool
 }
 
 // refuses reports whether a base chain drops by default and has no rule that accepts pod traffic.
@@ -106,6 +112,9 @@ func (f firewall) rules(c *nftables.Chain) ([]rule, error) {
 	rules := make([]rule, len(all))
 	for i, r := range all {
 		rules[i] = f.read(r.Exprs)
+		if f.lenient && c.Name != "KUBE-FORWARD" { // its mark is only on what kube-proxy masquerades
+			rules[i].addDoubt(r.Exprs)
+		}
 	}
 	return rules, nil
 }
@@ -143,6 +152,34 @@ func (f firewall) read(parts []expr.Any) rule {
 		r.all = false
 	}
 	return r
+}
+
+// addDoubt counts a rule as one for pods if it has a match that may be true of them, and none for another device or network.
+func (r *rule) addDoubt(parts []expr.Any) {
+	var loaded expr.Any
+	doubt, anyVerdict := false, false
+	for _, part := range parts {
+		meta, _ := loaded.(*expr.Meta)
+		place := isAddress(loaded) || meta != nil && (meta.Key == expr.MetaKeyIIFNAME || meta.Key == expr.MetaKeyOIFNAME)
+		switch e := part.(type) {
+		case *expr.Ct:
+			loaded, doubt = nil, doubt || e.Key == expr.CtKeyMARK
+		case *expr.Meta:
+			loaded, doubt = e, doubt || !slices.Contains([]expr.MetaKey{expr.MetaKeyIIFNAME, expr.MetaKeyOIFNAME, expr.MetaKeyL4PROTO, expr.MetaKeyNFPROTO}, e.Key)
+		case *expr.Payload:
+			loaded, doubt = e, doubt || e.Base == expr.PayloadBaseTransportHeader && e.Len == 2 // a port
+		case *expr.Match:
+			doubt = doubt || !slices.Contains([]string{"comment", "conntrack", "state", "icmp"}, e.Name)
+		case *expr.Lookup:
+			doubt, anyVerdict = doubt || place, anyVerdict || loaded != nil && e.IsDestRegSet
+		case *expr.Cmp:
+			if place && e.Op == expr.CmpOpEq && !r.pods {
+				return
+			}
+			doubt = doubt || place
+		}
+	}
+	r.pods, r.accepts = r.pods || doubt, r.accepts || anyVerdict
 }
 
 // concerns reports whether comparing the loaded operand with value matches pod traffic.

@@ -95,7 +95,7 @@ func check(ctx context.Context, s install.Settings, log *slog.Logger) doctor.Rep
 }
 
 func checkForwarding(network netip.Prefix) error {
-	chain, err := doctor.Real{}.Refuses(network)
+	chain, err := doctor.Real{}.SurelyRefuses(network)
 	if err != nil || chain == "" {
 		return err
 	}

@@ -47,19 +47,22 @@ func (ck *Checker) checkReachable(ctx context.Context, out *findings, p migrate.
 	return nil
 }
 
-// firewall finds a packet filter that would make the pod unreachable. It only warns unless the pod can stay where it is.
+// firewall finds a packet filter that would make the pod unreachable. It refuses only if that is certain, and the pod can stay where it is.
 func (out *findings) firewall(addrs []netip.Addr, moves bool) {
 	for _, addr := range addrs {
 		if !addr.Is4() {
 			continue
 		}
 		const fix = "accept the pod's network in that chain; see docs/network/network.md#firewalls"
-		switch chain, err := (doctor.Real{}).Refuses(netip.PrefixFrom(addr, 32)); {
-		case err != nil || chain == "": // a kernel without nf_tables has no such filter
-		case moves:
-			out.refuse(fix, "its firewall (%s) drops packets forwarded to %s, so the pod would be unreachable", chain, addr)
-		default:
-			out.warn("the firewall of %s (%s) drops packets forwarded to %s, so the pod will be unreachable there; %s", out.node, chain, addr, fix)
+		host, pod := doctor.Real{}, netip.PrefixFrom(addr, 32)
+		chain, err := host.Refuses(pod)
+		if err != nil || chain == "" { // a kernel without nf_tables has no such filter
+			continue
+		}
+		if closed, err := host.SurelyRefuses(pod); moves && err == nil && closed != "" {
+			out.refuse(fix, "its firewall (%s) drops packets forwarded to %s, so the pod would be unreachable", closed, addr)
+		} else {
+			out.warn("the firewall of %s (%s) drops packets forwarded to %s, unless a rule that drover can't judge accepts them; %s", out.node, chain, addr, fix)
 		}
 	}
 }
