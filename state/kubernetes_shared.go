@@ -31,7 +31,11 @@ func (k KubernetesNode) sharedRefusal() string {
 
 func (v View) admitShared(node string, k KubernetesNode) Result {
 	self := table.At(v.t.nodes, node)
-	if was := self.Kubernetes; was != nil && was.SharedCIDR.IsValid() && !self.Cordoned && !slices.Equal(was.networks(), k.networks()) {
+	was := self.Kubernetes
+	if was != nil && was.Cluster == k.Cluster && slices.Equal(was.networks(), k.networks()) {
+		return Result{OK: true} // an agent must start again, whatever address a later node has
+	}
+	if was != nil && was.SharedCIDR.IsValid() && !self.Cordoned {
 		return refused("the movable pods of node %s have addresses in %s, and would lose their network", node, was.ClusterCIDRs[0]).
 			withHint("restore cluster.movableCIDR and cluster.podCIDRs; or delete those pods, and run on a server: drover node cordon " + node)
 	}

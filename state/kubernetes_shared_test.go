@@ -44,8 +44,11 @@ func TestClustersShareANetworkOnceNoneMovesPodsFromIt(t *testing.T) {
 	} {
 		require.Contains(t, m.Apply(JoinCluster{"new", k}).Reason, want)
 	}
-	for range 2 {
-		must(t, m, JoinCluster{"new", north})
-	}
+	must(t, m, JoinCluster{"new", north})
+	later := startAgent("later", LevelSharedNetworks)
+	later.Node.Addr = netip.MustParseAddrPort("10.247.9.9:7400")
+	must(t, m, later)
+	must(t, m, JoinCluster{"new", north})
+	require.Contains(t, m.Apply(JoinCluster{"later", north}).Reason, "contains the address of node later")
 	require.Contains(t, m.Apply(JoinCluster{"new", sharingNode("north", "10.244.0.0/16", "10.248.0.0/16")}).Reason, "would lose their network")
 }

@@ -62,10 +62,11 @@ func (r *Router) setClusterFilter(c clusters, overlay int) error {
 	} else {
 		err = r.addClusterRules(f, c, overlay)
 	}
-	if err = errors.Join(err, conn.Flush()); err == nil {
-		r.clusterFilter = next
+	if err = errors.Join(err, conn.Flush()); err != nil {
+		return wrap(err, "setting the packet filter for moved pods (nf_tables with NAT, nft_fib_ipv4 and nft_dup_ipv4)")
 	}
-	return wrap(err, "setting the packet filter for moved pods (nf_tables with NAT, nft_fib_ipv4 and nft_dup_ipv4)")
+	r.clusterFilter = next
+	return r.forgetUnanswered(c.sharing)
 }
 
 func (r *Router) addClusterRules(f filter, c clusters, overlay int) error {

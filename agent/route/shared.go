@@ -8,6 +8,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/drover-mesh/drover/agent/internal/sys/conntrack"
 	"github.com/drover-mesh/drover/internal/netmap"
 )
 
@@ -75,6 +76,26 @@ func (r *Router) sharingRoutes(c clusters, overlay int) (all []*netlink.Route) {
 		}
 	}
 	return all
+}
+
+// forgetUnanswered lets the flows begin again that movable pods have begun without the filter, as after a reboot. They lack their
+// masquerading, and each packet keeps such an entry alive.
+func (r *Router) forgetUnanswered(s sharing) error {
+	if !s.on() {
+		return nil
+	}
+	table, err := conntrack.Open(int(r.ns))
+	if err != nil {
+		return err
+	}
+	defer r.closing.Go(func() { _ = table.Close() })
+	flows, err := table.All()
+	for _, f := range flows {
+		if f.Unanswered && !f.NAT() && s.self.movable.Contains(f.Orig.Src.Addr()) {
+			err = errors.Join(err, table.Delete(f))
+		}
+	}
+	return err
 }
 
 // removePluginRoutes removes the routes to movable pods that drover's CNI plugin has added. That to a bridge outlives its pods.

@@ -3,7 +3,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
 	"slices"
 	"strings"
@@ -113,5 +112,10 @@ func routeLike(given netip.Addr, n shim.Network) error {
 	if device.Type() == "bridge" {
 		to = netipx.PrefixIPNet(n.Movable)
 	}
-	return netlink.RouteReplace(&netlink.Route{LinkIndex: found[0].LinkIndex, Dst: to, Src: net.IP(n.Node.AsSlice()), Scope: netlink.SCOPE_LINK, Protocol: routeProtocol})
+	route := &netlink.Route{LinkIndex: found[0].LinkIndex, Dst: to, Src: n.Node.AsSlice(), Scope: netlink.SCOPE_LINK, Protocol: routeProtocol}
+	if err := netlink.RouteReplace(route); !errors.Is(err, unix.EINVAL) {
+		return err
+	}
+	route.Src = nil // the node has booted with another address
+	return netlink.RouteReplace(route)
 }

@@ -55,3 +55,11 @@ func TestAnArrivingPodDoesNotGetTheAddressOfAPeer(t *testing.T) {
 	require.Contains(t, string(out), "10.1.0.9/32")
 	require.Empty(t, sh("pod -4 address show dev eth0"))
 }
+
+func TestPodsStartOnANodeWhoseAddressHasChanged(t *testing.T) {
+	box, sh := newSandbox(t)
+	sh("ip address delete 192.0.2.1/32 dev lo")
+	_, failed := run(sharing(t), "ADD", "K8S_POD_NAME=other", box, strings.NewReader(movableConfig))
+	require.Nil(t, failed)
+	require.Contains(t, sh("ip route get 10.246.0.5"), "dev host")
+}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -60,7 +59,10 @@ func TestOneNetworkLosesNoShortConnection(t *testing.T) {
 		frozen := e.breakAt(to, "target.gate")
 		name := w.startMigration("--to-cluster", e.clusterOf(to), "--to-node", to)
 		frozen.await()
-		time.Sleep(time.Second) // the clients repeat their SYNs
+		e.eventually("a client repeats its SYN", func() error {
+			_, err := e.tryKubectl(east, "exec", "nyc", "--", "awk", `$4 == "02" && $7 != "00000000" {found = 1} END {exit !found}`, "/proc/net/tcp")
+			return err
+		})
 		frozen.release()
 		w.pod = e.moved(e.finished(w.cluster, name))
 		w.check("on " + to)

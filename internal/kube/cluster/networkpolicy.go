@@ -136,7 +136,7 @@ func (c *cluster) checkNetworkPolicies(ctx context.Context, m kube.Move, pod *co
 	case len(ingress) > 0 && !admitsHome && m.Home != c.self.Cluster:
 		f.AddPolicyGap(c.self.Cluster, &p.namespace,
 			fmt.Sprintf("the NetworkPolicy %s in cluster %s would drop new connections from the pod's clients in cluster %s", ingress[0].Name, c.self.Cluster, m.Home),
-			fmt.Sprintf("add an ipBlock with the pod network of %[1]s; the policies of %[1]s still decide which of its pods may connect", m.Home))
+			fmt.Sprintf("add an ipBlock with the pod network of %[1]s that contains %[2]s; the policies of %[1]s still decide which of its pods may connect", m.Home, m.Addr))
 	case len(ingress) > 0:
 		f.Warnings = append(f.Warnings, fmt.Sprintf("the NetworkPolicy %s in cluster %s selects the pod, and its selectors match no client in another cluster", ingress[0].Name, c.self.Cluster))
 	}

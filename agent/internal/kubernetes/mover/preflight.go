@@ -143,7 +143,7 @@ func (mv *Mover) checkSource(ctx context.Context, m *kube.Move) (kube.Findings, 
 	}
 	if self, _ := mv.State.View().Node(mv.Node.Name); self.Kubernetes != nil && self.Kubernetes.SharedCIDR.Contains(m.Addr) {
 		found.Refuse(fmt.Sprintf("its address %s is not from cluster.movableCIDR, so a pod of another cluster may have it too", m.Addr),
-			"create the pod again; if that does not help, have the CNI take addresses from the Node's podCIDR")
+			"create the pod again; if that does not help, see what docs/kubernetes/same-network.md requires of the CNI")
 		return found, nil
 	}
 	if err := mv.Driver.Track(m.UID, m.Pod); err != nil {

@@ -98,7 +98,7 @@ func (t topology) twinWarnings(carried []conntrack.Flow, target state.Kubernetes
 	var dialled []string
 	for _, f := range carried {
 		open := f.Protocol == unix.IPPROTO_UDP || f.State == conntrack.Established
-		if open && t.isPod(f.Orig.Src) && target.SharedCIDR.Contains(f.Orig.Dst.Addr()) && t.inOwnCluster(f.Mark) {
+		if open && t.isPod(f.Orig.Src) && !f.DNAT() && t.inOwnCluster(t.peersNode(f)) {
 			dialled = append(dialled, f.Orig.Dst.String())
 		}
 	}
@@ -109,8 +109,12 @@ func (t topology) twinWarnings(carried []conntrack.Flow, target state.Kubernetes
 	if len(dialled) > namedPeers {
 		named += fmt.Sprintf(" and %d more", len(dialled)-namedPeers)
 	}
-	return []string{fmt.Sprintf("the pod has connected to %s, in a network that cluster %s has too; open connections are kept, "+
-		"but new ones, and UDP after a long silence, go to that cluster's pods; a peer with runtimeClassName: drover has a unique address", named, target.Cluster)}
+	there, then := "does not route", "fail"
+	if target.SharedCIDR.Contains(netip.MustParseAddrPort(dialled[0]).Addr()) {
+		there, then = "has too", "go to that cluster's pods"
+	}
+	return []string{fmt.Sprintf("the pod has connected to %s, in a network that cluster %s %s; open connections are kept, "+
+		"but new ones, and UDP after a long silence, %s; a peer with runtimeClassName: drover has a unique address", named, target.Cluster, there, then)}
 }
 
 func (t topology) inOwnCluster(anchor uint32) bool {

@@ -145,3 +145,16 @@ func TestTheRulesCanBeSavedAndLoaded(t *testing.T) {
 	b.dial("ams", b.nodes["ams"].pod, "tcp", "10.244.1.5:80")
 	b.pod.run("ss -Htn | grep 10.244.1.6:")
 }
+
+// After a reboot, a movable pod may send before the agent has added the rule that masquerades it.
+func TestAFlowFromBeforeTheRulesRecovers(t *testing.T) {
+	b := newClusterBed(t, sharedNetwork)
+	b.nodes["ams"].run("nft delete table ip drover-clusters")
+	b.dial("the pod", b.pod, "udp", "10.77.0.1:80")
+	for _, c := range b.open {
+		_, err := c.Write([]byte("x"))
+		require.NoError(t, err)
+	}
+	b.own("")
+	b.talk("with the rules")
+}

@@ -35,8 +35,13 @@ func (c *Chainer) Chain() (plugins []string, err error) {
 	if plugins, err = c.CNI.Plugins(); err != nil {
 		return nil, err
 	}
-	if _, unfit := c.Settings.Judge(plugins); unfit != nil {
-		return plugins, cmp.Or(c.CNI.copyForMovable(pluginEntry), unfit)
+	entry := movableEntry
+	unknown, unfit := c.Settings.Judge(plugins)
+	if unfit != nil || len(unknown) > 0 { // it may not deliver to an address that it has not given
+		entry = pluginEntry
+	}
+	if err := cmp.Or(c.CNI.copyForMovable(entry), unfit); err != nil {
+		return plugins, err
 	}
 	if time.Since(c.lastEdit) > calm {
 		c.edits = 0
@@ -47,9 +52,6 @@ func (c *Chainer) Chain() (plugins []string, err error) {
 			return nil, err
 		}
 		c.edits, c.lastEdit = c.edits+1, time.Now()
-	}
-	if err := c.CNI.copyForMovable(movableEntry); err != nil {
-		return nil, err
 	}
 	if c.edits >= maxEdits {
 		return plugins, &install.UnfitError{Reason: fmt.Sprintf("the CNI keeps removing %s from %s, so a moved pod would get the wrong address", plugin, file), Fix: install.KeepEntry}

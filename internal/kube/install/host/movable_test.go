@@ -9,13 +9,13 @@ import (
 
 func TestTheCopyForMovablePodsFollowsTheCNI(t *testing.T) {
 	c := &Chainer{CNI: CNI{ConfDir: t.TempDir(), BinDir: t.TempDir(), MovableDir: t.TempDir()}, From: write(t, t.TempDir(), map[string]string{plugin: "program"})}
-	for _, first := range []string{"bridge", "ptp"} {
+	for _, first := range []string{"bridge", "calico"} {
 		write(t, c.CNI.ConfDir, map[string]string{"10-pods.conflist": strings.ReplaceAll(conflist, "bridge", first)})
 		_, err := c.Chain()
 		require.NoError(t, err)
 		copied := files(t, c.CNI.MovableDir)["10-movable.conflist"]
 		require.Equal(t, []string{first, "portmap", plugin}, pluginTypes(t, copied))
-		require.Contains(t, copied, `"movable": true`)
+		require.Equal(t, first != "calico", strings.Contains(copied, `"movable": true`), first)
 		require.NotContains(t, files(t, c.CNI.ConfDir)["10-pods.conflist"], "movable")
 	}
 }

@@ -1,6 +1,7 @@
 package member
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -35,8 +36,11 @@ func (m *Member) refreshed(ctx context.Context, saved description) (description,
 	ctx, cancel := context.WithTimeout(ctx, refreshTimeout)
 	defer cancel()
 	d, err := m.describe(ctx)
-	// The saved one would silently undo a change of that setting.
-	if err != nil && !errors.Is(err, errMovableCIDR) && saved.Kubernetes.SharedCIDR.IsValid() == m.Settings.Cluster.MovableCIDR.IsValid() {
+	var movable netip.Prefix // the saved description must not silently undo a change of that setting
+	if k := saved.Kubernetes; k.SharedCIDR.IsValid() {
+		movable = cmp.Or(k.ClusterCIDRs...)
+	}
+	if err != nil && !errors.Is(err, errMovableCIDR) && movable == m.Settings.Cluster.MovableCIDR {
 		m.Log.Warn("starting with the saved description of this node", "err", err)
 		return saved, nil
 	}

@@ -125,6 +125,10 @@ func TestRestartNeedsNoAPIServer(t *testing.T) {
 	m.Settings.Cluster.Name = "west"
 	_, _, err = m.Start(t.Context())
 	require.ErrorContains(t, err, "restore cluster.name")
+
+	m.Settings.Cluster = install.Cluster{Name: "east", MovableCIDR: netip.MustParsePrefix("10.246.0.0/16")}
+	_, _, err = m.Start(t.Context())
+	require.ErrorContains(t, err, "asking the API server")
 }
 
 func TestAMeshKeepsItsPorts(t *testing.T) {
