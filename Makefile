@@ -70,7 +70,7 @@ RUNNER = $(GO) build -o build/test-runner ./test/internal/runner; GO=$(GO) exec 
 suites = $(RUNNER) -suites '$(1)' $(2) -- $(ARGS)
 
 .PHONY: fuzz kubernetes manifests power sim sim-breaks matrix build man deb cross test-package deps demo test test-hosts check lint vuln bench bench-table clean proto fmt help tools crash life soak compat test-upgrade
-.PHONY: unit-tests test-mesh test-strict test-observability lab-kubernetes demo-kubernetes test-kubernetes test-kubernetes-sample
+.PHONY: unit-tests test-mesh test-strict test-observability lab-kubernetes demo-kubernetes test-kubernetes test-kubernetes-sample test-kubernetes-hosts
 .PHONY: test-all test-list test-sample test-race test-components test-prerequisites crash-program
 
 build: ## build bin/drover, one static binary
@@ -180,6 +180,9 @@ test-kubernetes: test-prerequisites ## move the kubelet's pods on two real clust
 
 test-kubernetes-sample: ## the same for one pod, on one node in each cluster
 	@$(MAKE) test-kubernetes RUN=/TestSample ARGS=-sites=2
+
+test-kubernetes-hosts: test-prerequisites ## install the chart on two emulated nodes with systemd and AppArmor, upgrade, move pods, reboot, uninstall
+	@$(call suites,kubernetes-hosts)
 
 # What drover lab up --kubernetes needs. The download runs while the programs compile.
 lab-kubernetes:

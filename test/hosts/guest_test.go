@@ -28,12 +28,17 @@ type guest struct {
 	slot    int    // 1 or 2: the end of the link between the two guests, and the last byte of its address
 	cpu     string // QEMU's name of its CPU
 	image   image
+	disk    string // what a fresh boot copies
 	dir     string // for its disk, its console and its sockets
 	cargo   string // a tar that it finds as its second disk
 	ssh     int    // port on the loopback by which it is reached
 	process *os.Process
 	ended   chan struct{} // closed when the process has ended
 	shell   *shell
+
+	// A Kubernetes node has these instead of the cargo and the direct link.
+	tap    *os.File // its port on the cluster's network
+	tscKHz int      // the frequency that its kernel takes its clock to have
 
 	pristine string // what drover could leave behind, as it was before it was installed
 }
@@ -47,7 +52,7 @@ func (g *guest) file(name string) string { return filepath.Join(g.dir, g.name+".
 // boot starts the guest and waits until it can be logged in to. With fresh it has a new disk.
 func (g *guest) boot(ctx context.Context, fresh bool) error {
 	if fresh {
-		if out, err := exec.CommandContext(ctx, "cp", "--sparse=always", g.image.file("disk.img"), g.file("disk")).CombinedOutput(); err != nil {
+		if out, err := exec.CommandContext(ctx, "cp", "--sparse=always", g.disk, g.file("disk")).CombinedOutput(); err != nil {
 			return fmt.Errorf("copying the disk of %s: %w: %s", g.name, err, out)
 		}
 	}
@@ -78,31 +83,37 @@ func (g *guest) start() error {
 	if err != nil {
 		return err
 	}
-	out, err := os.Create(g.file("qemu"))
-	if err != nil {
-		return err
-	}
-	defer out.Close()
 	cmd := exec.Command(command[0], command[1:]...)
 	cmd.Env = append(os.Environ(), "QEMU_MODULE_DIR="+filepath.Join(qemuLibraries(filepath.Dir(g.image.dir)), "qemu"))
+	if g.tap != nil {
+		cmd.ExtraFiles = []*os.File{g.tap}
+	}
+	g.ended, err = spawn(cmd, g.file("qemu"))
+	g.process = cmd.Process
+	return err
+}
+
+// spawn starts a process that can't outlive the test. The channel is closed when it has ended.
+func spawn(cmd *exec.Cmd, log string) (chan struct{}, error) {
+	out, err := os.Create(log)
+	if err != nil {
+		return nil, err
+	}
+	defer out.Close()
 	cmd.Stdout, cmd.Stderr = out, out
 	cmd.SysProcAttr = &unix.SysProcAttr{Setsid: true, Pdeathsig: unix.SIGKILL}
 	started, ended := make(chan error), make(chan struct{})
 	go func() {
-		runtime.LockOSThread() // the guest dies with the thread that started it
+		runtime.LockOSThread() // the process dies with the thread that started it
 		defer runtime.UnlockOSThread()
 		defer close(ended)
 		err := cmd.Start()
 		started <- err
 		if err == nil {
-			_ = cmd.Wait() // it is ended by a signal, or by the guest
+			_ = cmd.Wait() // it is ended by a signal, or by itself
 		}
 	}()
-	if err := <-started; err != nil {
-		return err
-	}
-	g.process, g.ended = cmd.Process, ended
-	return nil
+	return ended, <-started
 }
 
 // link is the socket of one end of the network between the guests.
@@ -125,19 +136,30 @@ func (g *guest) command() ([]string, error) {
 	}
 	kernel := []string{
 		"console=ttyS0", "quiet", "net.ifnames=0", "mitigations=off", "systemd.hostname=" + g.name, "systemd.show_status=0",
-		"ip=10.0.2.15::10.0.2.2:255.255.255.0::eth0:off", "ip=" + g.address() + ":::255.255.255.0::eth1:off",
 	}
 	disk := func(file, more string) string { return "file=" + file + ",format=raw,if=virtio" + more }
+	var own []string
+	if g.tap == nil {
+		kernel = append(kernel, "ip=10.0.2.15::10.0.2.2:255.255.255.0::eth0:off", "ip="+g.address()+":::255.255.255.0::eth1:off")
+		own = []string{
+			"-m", "1024", "-drive", disk(g.cargo, ",readonly=on"),
+			"-netdev", fmt.Sprintf("dgram,id=peer,local.type=unix,local.path=%s,remote.type=unix,remote.path=%s", g.link(g.slot), g.link(3-g.slot)),
+		}
+	} else {
+		kernel = append(kernel, "ip=10.0.2.15:::255.255.255.0::eth0:off", "ip="+g.address()+"::"+gateway+":255.255.255.0::eth1:off",
+			"nowatchdog", "no_timer_check", "tsc=reliable", fmt.Sprint("tsc_early_khz=", g.tscKHz))
+		own = []string{"-m", "2048", "-netdev", "tap,id=peer,fd=3"}
+	}
 	return slices.Concat(
 		[]string{loaders[0], "--library-path", libraries, filepath.Join(usr, "bin/qemu-system-"+machine())},
 		[]string{"-L", filepath.Join(usr, "share/qemu"), "-L", filepath.Join(usr, "share/seabios")},
-		[]string{"-machine", "q35,accel=tcg", "-cpu", g.cpu, "-smp", "1", "-m", "1024"},
+		[]string{"-machine", "q35,accel=tcg", "-cpu", g.cpu, "-smp", "1"},
 		[]string{"-nodefaults", "-no-reboot", "-display", "none", "-device", "virtio-rng-pci"},
 		[]string{"-kernel", g.image.file("vmlinuz"), "-initrd", g.image.file("initrd"), "-append", strings.Join(kernel, " ")},
-		[]string{"-drive", disk(g.file("disk"), ",cache=unsafe"), "-drive", disk(g.cargo, ",readonly=on")},
+		[]string{"-drive", disk(g.file("disk"), ",cache=unsafe")},
+		own,
 		[]string{"-netdev", fmt.Sprintf("user,id=us,restrict=on,hostfwd=tcp:127.0.0.1:%d-:22", g.ssh)},
 		[]string{"-device", fmt.Sprintf("virtio-net-pci,netdev=us,mac=52:54:00:00:00:0%d", g.slot)},
-		[]string{"-netdev", fmt.Sprintf("dgram,id=peer,local.type=unix,local.path=%s,remote.type=unix,remote.path=%s", g.link(g.slot), g.link(3-g.slot))},
 		[]string{"-device", fmt.Sprintf("virtio-net-pci,netdev=peer,id=data,mac=52:54:00:00:01:0%d", g.slot)},
 		[]string{"-monitor", "unix:" + g.file("monitor") + ",server=on,wait=off", "-serial", "file:" + g.file("console")},
 	), nil

@@ -10,10 +10,7 @@ import (
 func TestHosts(t *testing.T) {
 	w := newWorld(t, packLife)
 	say("two hosts up")
-	for _, step := range []struct {
-		name string
-		do   func(*testing.T)
-	}{
+	runSteps(t, []step{
 		{"install the package", w.install},
 		{"join both into a mesh", w.join},
 		{"the kernel tells of mappings and of writes", w.askKernel},
@@ -33,7 +30,18 @@ func TestHosts(t *testing.T) {
 		{"purge", w.purge},
 		{"a host with a lesser CPU is refused", w.refuseLesser},
 		{"no kernel complained", w.oopses},
-	} {
+	})
+}
+
+type step struct {
+	name string
+	do   func(*testing.T)
+}
+
+// runSteps stops at the first step that fails.
+func runSteps(t *testing.T, steps []step) {
+	t.Helper()
+	for _, step := range steps {
 		if !t.Run(step.name, step.do) {
 			return
 		}

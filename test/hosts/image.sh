@@ -2,20 +2,24 @@
 # Makes what a guest boots from: DIR/disk.img, DIR/vmlinuz, DIR/initrd, and DIR/key to log in with. The guest is a plain
 # Debian with systemd and without any of the packages that drover depends on; those are in a repository of its own, so that apt
 # installs them without a network. Nothing is mounted here: the file system is filled by mke2fs.
+# A node has containerd and AppArmor instead of the repository, and DIR/root.tar instead of the disk: node-disk.sh completes it.
 #
-# usage: image.sh SUITE DIR MIRROR
+# usage: image.sh SUITE DIR MIRROR host|node
 set -euo pipefail
 
-suite=$1 mirror=$3
+suite=$1 mirror=$3 kind=$4
 mkdir -p "$2"
 dir=$(realpath "$2")
 root=$dir/root
-rm -rf "$root" "$dir/initrd.d" "$dir/disk.img"
+rm -rf "$root" "$dir/initrd.d" "$dir/disk.img" "$dir/root.tar"
 trap 'rm -rf "$root" "$dir/initrd.d"' EXIT
 
 # What the guest has, and what it can install besides, with what that recommends.
 base=systemd,systemd-sysv,dbus,udev,kmod,iproute2,iputils-ping,procps,openssh-server,e2fsprogs,xfsprogs,linux-image-cloud-amd64
 depends='runc conmon criu chrony'
+if [ "$kind" = node ]; then
+	base+=,linux-sysctl-defaults,apparmor,iptables,nftables,conntrack,containerd depends=
+fi
 
 quiet=(--aptopt='APT::Install-Recommends "false"' --aptopt='Acquire::Languages "none"' --dpkgopt=force-unsafe-io)
 for tree in man locale doc; do quiet+=(--dpkgopt="path-exclude=/usr/share/$tree/*"); done
@@ -24,15 +28,17 @@ mmdebstrap --quiet --mode=root --variant=minbase --format=directory "${quiet[@]}
 	--customize-hook="chroot \"\$1\" apt-get install --yes --quiet=2 --download-only $depends" "$suite" "$root" "$mirror"
 
 # A repository of just these: the emulation would take minutes for the lists of all of Debian.
-mkdir "$root/srv/packages"
-mv "$root"/var/cache/apt/archives/*.deb "$root/srv/packages/"
-(cd "$root/srv/packages" && for deb in *.deb; do
-	dpkg-deb --field "$deb"
-	printf 'Filename: ./%s\nSize: %s\nSHA256: %s\n\n' "$deb" "$(stat --format=%s "$deb")" "$(sha256sum "$deb" | cut -d ' ' -f 1)"
-done >Packages)
-rm -rf "$root"/etc/apt/sources.list "$root"/etc/apt/sources.list.d/* "$root"/var/lib/apt/lists/* "$root"/var/cache/apt/*.bin
-echo 'deb [trusted=yes] file:/srv/packages ./' >"$root/etc/apt/sources.list"
-chroot "$root" apt-get --quiet=2 update
+if [ "$kind" = host ]; then
+	mkdir "$root/srv/packages"
+	mv "$root"/var/cache/apt/archives/*.deb "$root/srv/packages/"
+	(cd "$root/srv/packages" && for deb in *.deb; do
+		dpkg-deb --field "$deb"
+		printf 'Filename: ./%s\nSize: %s\nSHA256: %s\n\n' "$deb" "$(stat --format=%s "$deb")" "$(sha256sum "$deb" | cut -d ' ' -f 1)"
+	done >Packages)
+	rm -rf "$root"/etc/apt/sources.list "$root"/etc/apt/sources.list.d/* "$root"/var/lib/apt/lists/* "$root"/var/cache/apt/*.bin
+	echo 'deb [trusted=yes] file:/srv/packages ./' >"$root/etc/apt/sources.list"
+	chroot "$root" apt-get --quiet=2 update
+fi
 
 [ -f "$dir/key" ] || ssh-keygen -q -t ed25519 -N '' -C drover -f "$dir/key"
 install -d -m 700 "$root/root/.ssh"
@@ -81,6 +87,11 @@ chmod 755 "$initrd/init"
 cp "$root/boot/vmlinuz-$kernel" "$dir/vmlinuz"
 rm -rf "${root:?}"/boot/*
 
+if [ "$kind" = node ]; then
+	tar --create --numeric-owner --file "$dir/root.tar.new" --exclude=./var/{lib,cache}/apt --directory "$root" .
+	mv "$dir/root.tar.new" "$dir/root.tar"
+	exit
+fi
 truncate -s 3G "$dir/disk.img.new"
 mke2fs -q -t ext4 -O ^has_journal -m 0 -d "$root" "$dir/disk.img.new"
 mv "$dir/disk.img.new" "$dir/disk.img"

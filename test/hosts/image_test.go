@@ -21,7 +21,15 @@ const suite = "trixie"
 // staleAfter is when a cached image is built anew, so that updates of its packages arrive.
 const staleAfter = 7 * 24 * time.Hour
 
-// image is what guests boot from: disk.img, vmlinuz, initrd, and key to log in with.
+// kind is a kind of guest, and the file in which image.sh leaves its root file system.
+type kind struct{ name, root string }
+
+var (
+	plainHost      = kind{"host", "disk.img"}
+	kubernetesNode = kind{"node", "root.tar"}
+)
+
+// image is what guests boot from: a root file system, vmlinuz, initrd, and key to log in with.
 type image struct{ dir string }
 
 func (i image) file(name string) string { return filepath.Join(i.dir, name) }
@@ -36,7 +44,7 @@ func cacheDir() (string, error) {
 }
 
 // makeImage returns the cached image, or builds it. One whose recipe has changed counts as stale.
-func makeImage(ctx context.Context) (image, error) {
+func makeImage(ctx context.Context, k kind) (image, error) {
 	recipe, err := os.ReadFile("image.sh")
 	if err != nil {
 		return image{}, err
@@ -49,7 +57,7 @@ func makeImage(ctx context.Context) (image, error) {
 		return image{}, err
 	}
 	sum := sha256.Sum256(recipe)
-	i := image{filepath.Join(cache, fmt.Sprintf("%s-%x", suite, sum[:4]))}
+	i := image{filepath.Join(cache, fmt.Sprintf("%s-%s-%x", suite, k.name, sum[:4]))}
 	lock, err := os.OpenFile(i.dir+".lock", os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return image{}, err
@@ -58,14 +66,14 @@ func makeImage(ctx context.Context) (image, error) {
 	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX); err != nil {
 		return image{}, fmt.Errorf("locking the image: %w", err)
 	}
-	if info, err := os.Stat(i.file("disk.img")); err == nil && time.Since(info.ModTime()) < staleAfter {
+	if info, err := os.Stat(i.file(k.root)); err == nil && time.Since(info.ModTime()) < staleAfter {
 		return i, nil
 	}
 	mirror, err := exec.CommandContext(ctx, "../../configs/deps.sh", "mirror").Output()
 	if err != nil {
 		return image{}, fmt.Errorf("asking for a Debian mirror: %w", err)
 	}
-	build := exec.CommandContext(ctx, "./image.sh", suite, i.dir, strings.TrimSpace(string(mirror)))
+	build := exec.CommandContext(ctx, "./image.sh", suite, i.dir, strings.TrimSpace(string(mirror)), k.name)
 	if out, err := build.CombinedOutput(); err != nil {
 		return image{}, fmt.Errorf("building an image of %s: %w: %s", suite, err, out)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/test/workload"
 )
 
 // runPod starts a Redis on the first host. Its client comes by way of the second.
@@ -84,8 +85,14 @@ func (w *world) systemdDriver(t *testing.T) {
 // stopClient compares what the pod has acknowledged with what it remembers.
 func (w *world) stopClient(t *testing.T) {
 	t.Helper()
-	requireCounting(t, w.counter)
-	count, err := w.counter.Stop(t.Context())
+	stopCounting(t, w.counter)
+}
+
+// stopCounting checks that the client needed one connection, and that no increment was lost or doubled.
+func stopCounting(t *testing.T, counter *workload.Counter) {
+	t.Helper()
+	requireCounting(t, counter)
+	count, err := counter.Stop(t.Context())
 	require.NoError(t, err)
 	say("%d increments over %d connection, %d lost, %d doubled, %d resets", count.Acknowledged, count.Connections, count.Lost, count.Duplicated, count.Resets)
 	require.Equal(t, 1, count.Connections)

@@ -45,7 +45,7 @@ func newWorld(t *testing.T, fill func(ctx context.Context, dir string) error) *w
 	dir, err := os.MkdirTemp("", "drover-hosts-")
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, os.RemoveAll(dir)) })
-	image, err := makeImage(t.Context())
+	image, err := makeImage(t.Context(), plainHost)
 	require.NoError(t, err)
 	say("image of %s in %s", suite, image.dir)
 	cargo, err := packCargo(t.Context(), dir, fill)
@@ -53,12 +53,13 @@ func newWorld(t *testing.T, fill func(ctx context.Context, dir string) error) *w
 	say("packages built")
 	w := &world{}
 	for slot, g := range []**guest{&w.h1, &w.h2} {
-		*g = &guest{name: fmt.Sprintf("h%d", slot+1), slot: slot + 1, cpu: full, image: image, dir: dir, cargo: cargo}
+		*g = &guest{name: fmt.Sprintf("h%d", slot+1), slot: slot + 1, cpu: full, image: image, disk: image.file(plainHost.root), dir: dir, cargo: cargo}
 		t.Cleanup(func() { require.NoError(t, (*g).kill()) })
 	}
 	t.Cleanup(func() {
 		if t.Failed() {
-			w.tellAll()
+			w.tellAll("journalctl --no-pager --output=cat -u drover-agent | tail -n 60", "systemctl --no-pager status drover-agent || true",
+				"drover node ls; drover pod ls -o wide; drover migration ls")
 		}
 	})
 	require.NoError(t, w.both(t.Context(), func(ctx context.Context, g *guest) error { return g.boot(ctx, true) }))
@@ -80,18 +81,15 @@ func (w *world) both(ctx context.Context, do func(context.Context, *guest) error
 }
 
 // tellAll prints what a person wants to see of a failure.
-func (w *world) tellAll() {
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+func (w *world) tellAll(scripts ...string) {
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
 	for _, g := range []*guest{w.h1, w.h2} {
 		fmt.Printf("--- console of %s\n%s\n", g.name, tail(g.file("console"), 10))
 		if g.shell == nil {
 			continue
 		}
-		for _, what := range []string{
-			"journalctl --no-pager --output=cat -u drover-agent | tail -n 60", "systemctl --no-pager status drover-agent || true",
-			"drover node ls; drover pod ls -o wide; drover migration ls", "ip rule; ip route show table all | grep -v local",
-		} {
+		for _, what := range append(scripts, "ip rule; ip route show table all | grep -v local") {
 			out, err := g.shell.run(ctx, "{ "+what+"; } 2>&1")
 			fmt.Printf("--- %s: %s\n%s\n", g.name, what, out)
 			if err != nil {

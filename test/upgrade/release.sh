@@ -1,8 +1,9 @@
 #!/bin/bash
 # Unpacks a commit of this repository into the cache, unless it is there, and prints that directory.
 # With "binary", it also builds the commit's drover once, and prints the path of that instead.
+# With "kubernetes", it builds the commit's image, chart and kubectl plugin once, and prints their directory.
 set -euo pipefail
-commit=${1:?usage: release.sh COMMIT [binary]}
+commit=${1:?usage: release.sh COMMIT [binary|kubernetes]}
 cd "$(dirname "$0")/../.."
 dir=${XDG_CACHE_HOME:-${HOME:-/root}/.cache}/drover/releases/$commit
 
@@ -22,6 +23,14 @@ if [ ! -d "$dir" ]; then
 	mkdir -p "$dir.new"
 	git archive "$commit" | tar -x -C "$dir.new"
 	mv "$dir.new" "$dir"
+fi
+if [ "${2-}" = kubernetes ]; then
+	if [ ! -d "$dir.kubernetes" ]; then
+		SOURCE_DATE_EPOCH=$(date +%s) make -C "$dir" kubernetes VERSION="$commit" >&2
+		mv -T "$dir/bin" "$dir.kubernetes"
+	fi
+	echo "$dir.kubernetes"
+	exit 0
 fi
 if [ "${2-}" != binary ]; then
 	echo "$dir"

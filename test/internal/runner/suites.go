@@ -40,6 +40,9 @@ const (
 	judgeDir      = "agent/internal/workloads"
 )
 
+// onEmulatedNodes shares the guests' code with the suite hosts, but needs Kubernetes too.
+const onEmulatedNodes = "TestKubernetesHosts"
+
 // emulated reports whether another test runs this one under QEMU: TestHosts on its guests' kernel, or TestInstall on arm64.
 func (t goTest) emulated() bool {
 	return t.dir == "agent/bpf/writes" && t.constraint == "hosts" ||
@@ -128,7 +131,11 @@ func suites(found []goTest) []*suite {
 		{name: "package", has: tagged("packaging"), flags: "-tags=packaging -timeout=45m"},
 		{
 			name: "hosts", needs: "deps-test-hosts build", flags: "-tags=hosts -timeout=170m",
-			has: func(t goTest) bool { return t.constraint == "hosts" && !t.emulated() },
+			has: func(t goTest) bool { return t.constraint == "hosts" && !t.emulated() && t.function != onEmulatedNodes },
+		},
+		{
+			name: "kubernetes-hosts", needs: "deps-kubernetes-hosts kubernetes", flags: "-tags=hosts -timeout=170m",
+			has: func(t goTest) bool { return t.constraint == "hosts" && t.function == onEmulatedNodes },
 		},
 		{
 			name: "power", has: func(t goTest) bool { return t.constraint == "root" && t.function == "TestPowerCuts" },
