@@ -122,7 +122,7 @@ func suites(found []goTest) []*suite {
 			flags: kubernetes + " -containerd=1.7 -proxy-mode=iptables -cni=flannel",
 		},
 		{
-			name: "kubernetes-one-network", needs: "lab-kubernetes", flags: kubernetes + " -one-network",
+			name: "kubernetes-one-network", needs: "lab-kubernetes deps-pod-network", flags: kubernetes + " -one-network -cni=flannel",
 			has: func(t goTest) bool {
 				return t.needsOneNetwork() || t.dir == kubernetesDir && t.function == "TestSample"
 			},
