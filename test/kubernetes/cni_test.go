@@ -115,6 +115,7 @@ func TestCNIsAreKnownByName(t *testing.T) {
 	requireExitCode(t, 6, err)
 	require.Equal(t, doctor.Fail, found["nyc/CNI"].Level)
 	require.Contains(t, found["nyc/CNI"].Cure, "endpointRoutes.enabled=true")
+	require.Contains(t, found["/moved address"].Found, "not tested", "no pod is started for it")
 
 	t.Cleanup(func() { e.kubectl(east, "delete", inDroverNamespace, "configmap/drover-cni", "--ignore-not-found") })
 	e.renameCNI("nyc", "calico")

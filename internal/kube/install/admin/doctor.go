@@ -40,7 +40,7 @@ func (in *Installation) Doctor(ctx context.Context, only []string) ([]Finding, e
 		}})
 	}
 	ready := slices.DeleteFunc(nodes, func(n Node) bool { return n.Problem != "" })
-	return append(findings, Finding{Finding: in.checkNetwork(ctx, ready)}), ctx.Err()
+	return append(findings, Finding{Finding: in.checkNetwork(ctx, ready, findings)}), ctx.Err()
 }
 
 func (in *Installation) checkNode(ctx context.Context, n Node) []Finding {

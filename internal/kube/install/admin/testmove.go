@@ -25,10 +25,14 @@ import (
 // maxClients is from how many nodes the moved pod is reached: its source, its target, and one that had no part in the move.
 const maxClients = 3
 
-func (in *Installation) checkNetwork(ctx context.Context, nodes []Node) doctor.Finding {
+func (in *Installation) checkNetwork(ctx context.Context, nodes []Node, found []Finding) doctor.Finding {
 	f := doctor.Finding{Check: "moved address", Level: doctor.OK, Why: "a moved pod keeps its address, so the cluster's network must deliver it to another node"}
 	if len(nodes) < 2 {
 		f.Level, f.Found = doctor.Warn, "not tested: that needs two ready nodes"
+		return f
+	}
+	if i := slices.IndexFunc(found, func(f Finding) bool { return f.Check == "CNI" && f.Level == doctor.Fail }); i >= 0 {
+		f.Level, f.Found = doctor.Warn, "not tested: the CNI of "+found[i].Node+" has failed its check"
 		return f
 	}
 	test := testMove{Installation: in, from: nodes[0].Name, to: nodes[1].Name, follows: true}
