@@ -66,7 +66,7 @@ func (r *Router) setClusterFilter(c clusters, overlay int) error {
 		return wrap(err, "setting the packet filter for moved pods (nf_tables with NAT, nft_fib_ipv4 and nft_dup_ipv4)")
 	}
 	r.clusterFilter = next
-	return r.forgetUnanswered(c.sharing)
+	return errors.Join(r.forgetUnanswered(c.sharing), r.removePluginRoutes(c.sharing.self.movable))
 }
 
 func (r *Router) addClusterRules(f filter, c clusters, overlay int) error {

@@ -98,11 +98,15 @@ func (r *Router) forgetUnanswered(s sharing) error {
 	return err
 }
 
-// removePluginRoutes removes the routes to movable pods that drover's CNI plugin has added. That to a bridge outlives its pods.
-func (r *Router) removePluginRoutes() error {
+// removePluginRoutes removes the routes to movable pods that drover's CNI plugin has added, except those into a network. That
+// to a bridge outlives its pods.
+func (r *Router) removePluginRoutes(except netip.Prefix) error {
 	all, err := r.host.RouteListFiltered(netlink.FAMILY_V4, &netlink.Route{Table: unix.RT_TABLE_MAIN, Protocol: Protocol}, netlink.RT_FILTER_TABLE|netlink.RT_FILTER_PROTOCOL)
 	errs := []error{wrap(err, "listing routes")}
 	for _, rt := range all {
+		if except.Overlaps(keyOf(&rt).dst) {
+			continue
+		}
 		rt.Flags = 0 // the kernel reports "linkdown", but does not accept it
 		errs = append(errs, r.drop(&rt))
 	}

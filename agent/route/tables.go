@@ -313,7 +313,7 @@ func (r *Router) localState(addr netip.Addr) localState {
 
 func (r *Router) removeRoutes() error {
 	have, err := r.routesOf(TableHere, TableMesh, TablePeers, TableTunnels, tableClusters, tableMovable)
-	errs := []error{err, r.removePluginRoutes()}
+	errs := []error{err, r.removePluginRoutes(netip.Prefix{})}
 	for _, rt := range have {
 		errs = append(errs, r.drop(&rt))
 	}

@@ -35,6 +35,9 @@ func prepare(ctx context.Context, s install.Settings, log *slog.Logger) error {
 	if _, err := os.Stat(plainConfig); err == nil {
 		return fmt.Errorf("this host is a plain node of a mesh, as %s exists; run drover agent reset and drover mesh leave on it", plainConfig)
 	}
+	if err := s.Cluster.CheckMovableCIDR(); err != nil { // before containerd restarts for it
+		return err
+	}
 	containerd, err := host.FindContainerd(s.Containerd, s.Cluster, log)
 	if err != nil {
 		return err

@@ -334,6 +334,8 @@ rules:
   - {apiGroups: [""], resources: [namespaces], resourceNames: [kube-system], verbs: [get]}
   # kubeadm records the cluster's pod network here.
   - {apiGroups: [""], resources: [configmaps], resourceNames: [kubeadm-config], verbs: [get]}
+  # The network for movable pods must be apart from those of Services.
+  - {apiGroups: [networking.k8s.io], resources: [servicecidrs], verbs: [list]}
   # A pod that has left the cluster still reaches its API servers at these addresses.
   - {apiGroups: [discovery.k8s.io], resources: [endpointslices], resourceNames: [kubernetes], verbs: [get]}
   # A move creates the target's Pod, hands it to its workload, and deletes the source's.

@@ -163,3 +163,16 @@ func TestNewMeshAvoidsThePortsOfCalicoAndMetalLB(t *testing.T) {
 		assert.NotContains(t, []uint16{0, 4789, 7946, 8472, 51820, 51821, settings.Mesh.Port}, port)
 	}
 }
+
+func TestAWrongMovableCIDRInstallsNothing(t *testing.T) {
+	const values = "cluster: {name: east, podCIDRs: [10.244.0.0/16], movableCIDR: "
+	for value, want := range map[string]string{
+		"10.300.0.0/16": "such as", "010.246.0.0/16": "such as", "' 10.246.0.0/16'": "such as", "10.246.0.0/24": "same size", "10.244.0.0/16": "another network",
+	} {
+		out, err := template(t, values+value+"}")
+		require.Error(t, err, value)
+		require.Contains(t, out, want)
+	}
+	_, settings := agent(t, render(t, values+"10.246.0.0/16}"))
+	require.Equal(t, "10.246.0.0/16", settings.Cluster.MovableCIDR.String())
+}

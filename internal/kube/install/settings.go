@@ -62,6 +62,20 @@ type Cluster struct {
 	WebhookPort uint16         `json:"webhookPort"`
 }
 
+// CheckMovableCIDR finds the mistakes in that setting that need no API server.
+func (c Cluster) CheckMovableCIDR() error {
+	switch movable := c.MovableCIDR; {
+	case !movable.IsValid():
+	case !movable.Addr().Is4() || !movable.Addr().IsGlobalUnicast() || movable != movable.Masked():
+		return fmt.Errorf("cluster.movableCIDR %s is no IPv4 network that pods can use; choose one such as 10.246.0.0/16", movable)
+	case len(c.PodCIDRs) > 1:
+		return errors.New("cluster.movableCIDR needs a single pod network; set cluster.podCIDRs to one that contains them all")
+	case len(c.PodCIDRs) == 1 && (movable.Bits() != c.PodCIDRs[0].Bits() || movable.Overlaps(c.PodCIDRs[0])):
+		return fmt.Errorf("cluster.movableCIDR is %s; choose an unused network of the size /%d, apart from the cluster's %s", movable, c.PodCIDRs[0].Bits(), c.PodCIDRs[0])
+	}
+	return nil
+}
+
 // Mesh has the node's ports, and describes the mesh if this cluster creates it.
 type Mesh struct {
 	Create     bool          `json:"create"`

@@ -158,3 +158,15 @@ func TestAFlowFromBeforeTheRulesRecovers(t *testing.T) {
 	b.own("")
 	b.talk("with the rules")
 }
+
+func TestTheRouteToAFormerNetworkGoes(t *testing.T) {
+	b := newClusterBed(t, sharedNetwork)
+	ams := b.nodes["ams"]
+	ams.run("ip route add 10.244.1.0/24 dev cni proto 88")
+	b.desired.ClusterNodes = b.desired.ClusterNodes[:2] // any other change
+	b.own("")
+	ams.run("ip route | grep 10.244.1.0/24")
+	b.desired.ClusterNodes[0].SharedCIDR = netip.Prefix{}
+	b.own("")
+	ams.run("! ip route | grep 10.244.1.0/24")
+}

@@ -53,7 +53,7 @@ func (out *findings) firewall(addrs []netip.Addr, moves bool) {
 		if !addr.Is4() {
 			continue
 		}
-		const fix = "accept the pod's network in that chain; see docs/network/network.md#firewalls"
+		const fix = "accept the network of that address in the chain; see docs/network/network.md#firewalls"
 		host, pod := doctor.Real{}, netip.PrefixFrom(addr, 32)
 		chain, err := host.Refuses(pod)
 		if err != nil || chain == "" { // a kernel without nf_tables has no such filter

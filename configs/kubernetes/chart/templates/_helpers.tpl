@@ -15,6 +15,17 @@
 {{/* The values that drover-node reads. */}}
 {{- define "drover.settings" -}}
 {{- $_ := required "set cluster.name to this cluster's name in the mesh, for example --set cluster.name=east" .Values.cluster.name -}}
+{{- with $movable := .Values.cluster.movableCIDR -}}
+{{- $byte := "(25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])" -}}
+{{- if not (regexMatch (printf "^(%s[.]){3}%s/([12][0-9]|[89])$" $byte $byte) $movable) -}}
+{{- fail (printf "cluster.movableCIDR is %q: want an IPv4 network, such as 10.246.0.0/16" $movable) -}}
+{{- end -}}
+{{- range $.Values.cluster.podCIDRs -}}
+{{- if or (eq . $movable) (ne (base .) (base $movable)) -}}
+{{- fail (printf "cluster.movableCIDR is %s: want another network than the cluster's %s, and of the same size" $movable .) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
 {{- $settings := pick .Values "cluster" "mesh" "containerd" "cni" "agent" -}}
 {{- if include "drover.servesMetrics" . -}}
 {{- if hasKey .Values.agent "metrics" -}}

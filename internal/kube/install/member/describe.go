@@ -17,7 +17,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 
-	"github.com/drover-mesh/drover/internal/netmap"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/transport"
 )
@@ -40,7 +39,7 @@ func (m *Member) refreshed(ctx context.Context, saved description) (description,
 	if k := saved.Kubernetes; k.SharedCIDR.IsValid() {
 		movable = cmp.Or(k.ClusterCIDRs...)
 	}
-	if err != nil && !errors.Is(err, errMovableCIDR) && movable == m.Settings.Cluster.MovableCIDR {
+	if err != nil && movable == m.Settings.Cluster.MovableCIDR {
 		m.Log.Warn("starting with the saved description of this node", "err", err)
 		return saved, nil
 	}
@@ -71,30 +70,11 @@ func (m *Member) describe(ctx context.Context) (description, error) {
 	if k.ClusterCIDRs, err = m.clusterCIDRs(ctx); err != nil {
 		return d, err
 	}
-	if err := useMovableCIDR(k, m.Settings.Cluster.MovableCIDR); err != nil {
+	if err := m.useMovableCIDR(ctx, k); err != nil {
 		return d, err
 	}
 	k.APIEndpoints, err = m.apiEndpoints(ctx)
 	return d, err
-}
-
-// errMovableCIDR means that the setting doesn't suit the cluster.
-var errMovableCIDR = errors.New("cluster.movableCIDR can't be used")
-
-// useMovableCIDR makes a node's movable pods take their addresses from that network, if there is one.
-func useMovableCIDR(k *state.KubernetesNode, movable netip.Prefix) error {
-	switch own := k.ClusterCIDRs[0]; {
-	case !movable.IsValid():
-	case len(k.ClusterCIDRs) > 1:
-		return fmt.Errorf("%w with several pod networks; set cluster.podCIDRs to one that contains them all", errMovableCIDR)
-	case !own.Addr().Is4() || !movable.Addr().Is4() || movable != movable.Masked() || movable.Bits() != own.Bits() || movable.Overlaps(own):
-		return fmt.Errorf("%w: it is %s; choose an unused IPv4 network of the size /%d, apart from the cluster's %s", errMovableCIDR, movable, own.Bits(), own)
-	case len(k.PodCIDRs) != 1 || !own.Contains(k.PodCIDRs[0].Addr()):
-		return fmt.Errorf("%w: the Node has no podCIDR in %s; check cluster.podCIDRs, and the controller manager's --allocate-node-cidrs", errMovableCIDR, own)
-	default:
-		k.SharedCIDR, k.ClusterCIDRs, k.PodCIDRs = own, []netip.Prefix{movable}, []netip.Prefix{netmap.Subnet(k.PodCIDRs[0], movable)}
-	}
-	return nil
 }
 
 // clusterCIDRs returns the cluster's pod networks. Only kubeadm records them: the podCIDRs of today's nodes don't tell which

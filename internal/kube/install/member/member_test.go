@@ -56,6 +56,8 @@ func (s *apiServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		io.WriteString(w, `{"data": {"ClusterConfiguration": "networking: {podSubnet: 'fd00::/48,10.244.0.0/16'}"}}`)
 	case name == "kubernetes":
 		io.WriteString(w, `{"ports": [{"port": 6443}], "endpoints": [{"addresses": ["192.0.2.9"]}]}`)
+	case name == "servicecidrs":
+		io.WriteString(w, `{"items": [{"spec": {"cidrs": ["10.96.0.0/12"]}}]}`)
 	case name == "nodes":
 		io.WriteString(w, `{"items": [`+s.nodes+`]}`)
 	case name == "a" || name == "b":
@@ -160,6 +162,9 @@ func TestBadSettingsCreateNoMesh(t *testing.T) {
 		"overlaps the mesh's own pod network": func(s *install.Settings) { s.Mesh.PodCIDR = netip.MustParsePrefix("10.0.0.0/8") },
 		"network of the size /16":             func(s *install.Settings) { s.Cluster.MovableCIDR = netip.MustParsePrefix("10.246.0.0/20") },
 		"apart from the cluster's":            func(s *install.Settings) { s.Cluster.MovableCIDR = netip.MustParsePrefix("10.244.0.0/16") },
+		"which Services use":                  func(s *install.Settings) { s.Cluster.MovableCIDR = netip.MustParsePrefix("10.100.0.0/16") },
+		"network that pods can use":           func(s *install.Settings) { s.Cluster.MovableCIDR = netip.MustParsePrefix("127.0.0.0/16") },
+		"the Node has no podCIDR":             func(s *install.Settings) { s.Cluster.MovableCIDR = netip.MustParsePrefix("10.246.0.0/16") },
 		"agent.stateDir can't be set":         func(s *install.Settings) { s.Agent["stateDir"] = []byte(`"/data"`) },
 		"bulkRate":                            func(s *install.Settings) { s.Agent["bulkRate"] = []byte(`"fast"`) },
 		"run kubectl drover join":             func(s *install.Settings) { s.Mesh.Create = false },
