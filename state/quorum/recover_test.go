@@ -1,8 +1,10 @@
 package quorum
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"log/slog"
 	"os"
 	"slices"
 	"testing"
@@ -98,6 +100,34 @@ func TestTheMeshIsRecovered(t *testing.T) {
 			m.agree(append([]string{plain}, servers...)...)
 		}
 		require.Equal(t, uint64(1), m.nodes[lost[0]].raftNode.Load().generation)
+	})
+}
+
+// A returning server may ask to join before any node has told it of the recovery. Its log must still say that entries are lost.
+func TestTheLeadersAnswerTellsOfTheRecovery(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, survivor, lost := disaster(t)
+		m.recover(survivor)
+		m.stop(plain)
+		var log bytes.Buffer
+		for _, node := range []string{survivor, lost[0]} {
+			cfg := m.config(node)
+			forward := cfg.Forward
+			cfg.Forward = func(ctx context.Context, to string, data []byte) ([]byte, error) {
+				if r := (request{}); strict(data, &r) == nil && r.Who {
+					return nil, errors.New("its address is not known yet")
+				}
+				return forward(ctx, to, data)
+			}
+			if node != survivor {
+				cfg.Log = slog.New(slog.NewTextHandler(&log, nil))
+			}
+			m.openAs(node, cfg)
+			m.leader(survivor)
+		}
+		m.agree(survivor, lost[0])
+		m.stop(lost[0])
+		require.Contains(t, log.String(), "the mesh was recovered without this server")
 	})
 }
 

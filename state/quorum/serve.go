@@ -145,6 +145,7 @@ func (q *Quorum) runRaft(s *raftNode, was bool, settled func()) (out bool) {
 			}
 		}
 		a, err := q.askMembership(request{Join: &joining{Node: q.cfg.Node, Term: s.raft.CurrentTerm(), Applied: s.raft.AppliedIndex()}})
+		q.observeGeneration("", a.Era) // it may come before any answer to watchGenerations
 		switch {
 		case err != nil:
 			q.log.Debug("could not ask the leader to join as a server", "error", err)
