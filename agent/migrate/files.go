@@ -24,7 +24,7 @@ func (d *Departure) sendFiles(ctx context.Context) error {
 	return nil
 }
 
-// enoughForRate is more than a limit on the rate lets through in a burst.
+// enoughForRate is the least that shows a link's rate. A rate limiter may pass a smaller generation in one burst.
 const enoughForRate = 256 << 10
 
 // postFiles is like sendFiles, but leaves the waiting to the caller.

@@ -84,7 +84,7 @@ func run(store shim.Store, command, args string, box sandbox, stdin io.Reader) (
 	var ips []object
 	_ = json.Unmarshal(result["ips"], &ips) // a result may have none
 
-	// The host's ports lead to the CNI's address. Neither such a pod can move, nor one with two addresses.
+	// A pod with a hostPort or with two addresses can't move, so it keeps the CNI's address.
 	movable := config.Movable && len(config.Runtime.Ports) == 0 && len(ips) == 1
 	out := config.Result
 	addr, err := assign(store, parseArgs(args), box, ips, movable)

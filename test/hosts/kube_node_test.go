@@ -93,7 +93,7 @@ func (c *cluster) restartServices(t *testing.T) {
 	c.disconnect(t, db)
 }
 
-// reboot boots the node of two moved pods anew. They start again, the claim has its data, and its pod can move on.
+// reboot restarts the node of two moved pods. They start again, the claim has its data, and its pod can move on.
 func (c *cluster) reboot(t *testing.T) {
 	const bootID = "cat /proc/sys/kernel/random/boot_id"
 	c.redis(t, db.nodePort, "SET", "kept", "7")

@@ -25,7 +25,7 @@ var (
 	db   = app{"db", "10.77.0.1:30003", "10.77.0.1:7003"}
 )
 
-// noTimeout leaves it to the test's patience how long kubectl waits.
+// noTimeout lets the test's own timeout end kubectl's wait.
 const noTimeout = "--timeout=1h"
 
 type kubePod struct{ name, node, address, restarts string }
@@ -55,7 +55,7 @@ func (c *cluster) exec(t *testing.T, pod, script string) string {
 }
 
 // confinement returns the distinct limits of the threads of the pod's first process, and those of its cgroup. The process of
-// kubectl exec would tell nothing, since the runtime confines it anew.
+// kubectl exec would show nothing, since the runtime gives each new process the right profile.
 func (c *cluster) confinement(t *testing.T, label string) string {
 	t.Helper()
 	return c.exec(t, c.pod(t, label).name, `set -o pipefail
