@@ -20,6 +20,7 @@ type plainNode struct {
 
 // Delegate implements [api.Delegator].
 func (s *Server) Delegate(node string, client api.API) api.API {
+	client = forwarded{client, s.Proposer.CatchUp}
 	if s.Trust.Trusts(node) {
 		return client
 	}

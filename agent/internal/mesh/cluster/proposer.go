@@ -50,6 +50,13 @@ func (p *Proposer) Sync(ctx context.Context, what string) error {
 	return noQuorum(ctx, what, p.State.Sync(ctx), "")
 }
 
+// CatchUp is Sync after a change that another node has committed. It gives up after [CatchUpTimeout], because the change stands.
+func (p *Proposer) CatchUp(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, CatchUpTimeout)
+	defer cancel()
+	_ = p.State.Sync(ctx) // status reports a node that is behind
+}
+
 // noQuorum converts a failed wait for the mesh to an API error. more is appended to the fix.
 func noQuorum(ctx context.Context, what string, err error, more string) error {
 	if errors.Is(err, context.DeadlineExceeded) || err != nil && errors.Is(context.Cause(ctx), context.DeadlineExceeded) {

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -22,6 +23,14 @@ func TestProposeTimesOutWithoutQuorum(t *testing.T) {
 		require.Equal(t, api.Unavailable, e.Code)
 		require.Equal(t, "running pod redis: the mesh has not agreed within 15s", e.Error())
 		require.Contains(t, e.Cure, "drover status")
+	})
+}
+
+func TestCatchUpGivesUpWithoutQuorum(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now()
+		(&Proposer{State: agenttest.NoQuorum{}}).CatchUp(t.Context())
+		require.Equal(t, CatchUpTimeout, time.Since(start))
 	})
 }
 

@@ -68,7 +68,11 @@ func (d *Dispatcher) move(ctx context.Context, p state.Pod, node string, o api.M
 			return api.Report{}, err
 		}
 	}
-	return moveRemote(ctx, d.owner(p), p.Name, node, o, progress)
+	report, err := moveRemote(ctx, d.owner(p), p.Name, node, o, progress)
+	if err == nil {
+		d.Proposer.CatchUp(ctx)
+	}
+	return report, err
 }
 
 // DryRun runs the preflight checks of a move, and forecasts it.
