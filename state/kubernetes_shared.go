@@ -33,7 +33,7 @@ func (v View) admitShared(node string, k KubernetesNode) Result {
 	self := table.At(v.t.nodes, node)
 	was := self.Kubernetes
 	if was != nil && was.Cluster == k.Cluster && slices.Equal(was.networks(), k.networks()) {
-		return Result{OK: true} // an agent must start again, whatever address a later node has
+		return Result{OK: true} // its agent starts again
 	}
 	if was != nil && was.SharedCIDR.IsValid() && !self.Cordoned {
 		return refused("the movable pods of node %s have addresses in %s, and would lose their network", node, was.ClusterCIDRs[0]).
@@ -61,6 +61,17 @@ func (v View) admitShared(node string, k KubernetesNode) Result {
 		if k.SharedCIDR.Contains(p.Addr) {
 			return refused("pod %s has moved with an address in %s, so cluster %s can't share that network yet", name, k.SharedCIDR, k.Cluster).
 				withHint("delete the pod first, or leave cluster.movableCIDR empty")
+		}
+	}
+	return Result{OK: true}
+}
+
+// admitOutsideMovable refuses a node whose address the Kubernetes nodes route to pods.
+func (v View) admitOutsideMovable(n Node) Result {
+	for _, other := range table.All(v.t.nodes) {
+		if k := other.Kubernetes; k != nil && k.SharedCIDR.IsValid() && k.ClusterCIDRs[0].Contains(n.Addr.Addr()) {
+			return refused("the address %s of node %s is in %s, the network for movable pods of cluster %s", n.Addr.Addr(), n.Name, k.ClusterCIDRs[0], k.Cluster).
+				withHint("give the node another address, or change that cluster.movableCIDR")
 		}
 	}
 	return Result{OK: true}

@@ -47,8 +47,10 @@ func TestClustersShareANetworkOnceNoneMovesPodsFromIt(t *testing.T) {
 	must(t, m, JoinCluster{"new", north})
 	later := startAgent("later", LevelSharedNetworks)
 	later.Node.Addr = netip.MustParseAddrPort("10.247.9.9:7400")
+	require.Contains(t, m.Apply(later).Reason, "10.247.9.9 of node later is in 10.247.0.0/16")
+	later.Node.Addr = netip.MustParseAddrPort("10.249.9.9:7400")
 	must(t, m, later)
 	must(t, m, JoinCluster{"new", north})
-	require.Contains(t, m.Apply(JoinCluster{"later", north}).Reason, "contains the address of node later")
+	require.Contains(t, m.Apply(JoinCluster{"later", sharingNode("south", "10.244.0.0/16", "10.249.0.0/16")}).Reason, "contains the address of node later")
 	require.Contains(t, m.Apply(JoinCluster{"new", sharingNode("north", "10.244.0.0/16", "10.248.0.0/16")}).Reason, "would lose their network")
 }

@@ -161,12 +161,12 @@ func (n Node) checkOutside(ranges []netip.Prefix) (reason string) {
 	return ""
 }
 
-// admitAddresses refuses a node inside the ranges of Services, if those are in use.
+// admitAddresses refuses a node inside the ranges of Services, if those are in use, or inside a network for movable pods.
 func (v View) admitAddresses(n Node) Result {
 	if table.Len(v.t.serviceByClaim) > 0 {
 		if reason := n.checkOutside(v.Network().ranges()); reason != "" {
 			return refused("%s", reason).withHint("use other addresses, or delete the Services and change the range with drover mesh network")
 		}
 	}
-	return Result{OK: true}
+	return v.admitOutsideMovable(n)
 }
