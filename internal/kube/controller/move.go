@@ -195,6 +195,10 @@ func (mv *move) publish(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
+		// A write wakes the API server and every agent, which may need the cores of the dump or the restore.
+		if mv.progress.paused() && !task.Sleep(ctx, statusEvery) {
+			return
+		}
 		if mv.write(ctx) != nil {
 			mv.progress.touch()
 		}

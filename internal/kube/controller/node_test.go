@@ -175,6 +175,18 @@ func TestMoveOutlastsTheAPIServerAndWritesRarely(t *testing.T) {
 	})
 }
 
+func TestProgressIsNotWrittenDuringAShortPause(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		m := f.reconcile(f.create("m", v1alpha1.MigrationSpec{Pod: "web"}))
+		c := <-f.mesh.calls
+		f.after(2*time.Second, m)
+		c.Event(api.Event{Step: "freeze", State: api.StepStarted})
+		require.Empty(t, f.after(400*time.Millisecond, m).Status.Step)
+		require.Equal(t, "freeze", f.after(200*time.Millisecond, m).Status.Step, "a long pause is shown")
+		c.result <- nil
+	})
+}
+
 func TestRestartedAgentResumesWithoutThePod(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
 		m := f.reconcile(f.create("m", v1alpha1.MigrationSpec{Pod: "web"}))

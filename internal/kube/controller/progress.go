@@ -36,6 +36,11 @@ func (p *progress) snapshot() v1alpha1.MigrationStatus {
 	return *p.status.DeepCopy()
 }
 
+// paused reports whether the pod is frozen, or about to be.
+func (p *progress) paused() bool {
+	return slices.Contains([]string{"freeze", "final", "restore", "activate"}, p.snapshot().Step)
+}
+
 func (p *progress) update(change func(*v1alpha1.MigrationStatus)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
