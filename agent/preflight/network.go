@@ -78,11 +78,10 @@ func (sc *scanner) checkRules(c *container, ns netns.NsHandle) error {
 	case rules.IsZero():
 		return nil
 	}
-	if _, err := conntrack.In(int(ns)); errors.Is(err, conntrack.ErrUnsupported) {
-		sc.refuseContainer(c, "install that module", "the pod's packet filter tracks connections, and %v", err)
-	}
 	zoned, err := conntrack.ZonedIn(int(ns))
-	if err != nil && !errors.Is(err, conntrack.ErrUnsupported) {
+	if errors.Is(err, conntrack.ErrUnsupported) {
+		sc.refuseContainer(c, "install that module", "the pod's packet filter tracks connections, and %v", err)
+	} else if err != nil {
 		return err
 	}
 	if i := slices.IndexFunc(zoned, func(f conntrack.Flow) bool { return f.State == conntrack.Established }); i >= 0 {

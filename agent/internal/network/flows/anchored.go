@@ -8,13 +8,10 @@ import (
 	"slices"
 	"strings"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/network/follow"
 	"github.com/drover-mesh/drover/agent/internal/network/routing"
-	"github.com/drover-mesh/drover/agent/internal/sys/conntrack"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -32,9 +29,8 @@ func (c *Carrier) Anchored() ([]api.AnchoredPod, error) {
 	}
 	for _, f := range flows {
 		client, server := names[f.Orig.Src.Addr()], names[f.Reply.Src.Addr()]
-		open := f.Protocol == unix.IPPROTO_UDP || f.State == conntrack.Established
 		translated := keepsClient(f) || f.SNAT() && f.Orig.Src.Addr() != f.Reply.Dst.Addr()
-		if !open || !translated || client == server {
+		if !f.Open() || !translated || client == server {
 			continue
 		}
 		p, peer := pods[client], f.Orig.Dst

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"net/netip"
 	"sync"
 	"time"
 
@@ -61,6 +62,22 @@ func (c *Carrier) closeAnchored(uid string, t topology) error {
 		f.State, f.Timeout = conntrack.TimeWait, minTimeout
 		return c.Table.Update(f)
 	})
+}
+
+// changeMirrors removes the stray entries of an address, and changes the mirrors of its connections that pass this node twice.
+func (c *Carrier) changeMirrors(t topology, addr netip.Addr, passesTwice func(conntrack.Flow) bool, change func(conntrack.Table, conntrack.Flow) error) error {
+	c.changing.Lock()
+	defer c.changing.Unlock()
+	flows, err := c.Table.Of(addr)
+	if err == nil {
+		err = c.forgetStrays(t, flows)
+	}
+	for _, f := range flows {
+		if err == nil && passesTwice(f) {
+			err = change(c.Table, mirror(f))
+		}
+	}
+	return unlessUnsupported(err)
 }
 
 // forgetStrays removes the entries that passing segments have made in the middle of a connection, and that the pod never answered

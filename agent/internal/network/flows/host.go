@@ -120,18 +120,7 @@ func (c *Carrier) tidyTarget(p state.Pod, change func(conntrack.Table, conntrack
 		return nil
 	}
 	t := c.around(p)
-	c.changing.Lock()
-	defer c.changing.Unlock()
-	flows, err := c.Table.Of(p.Addr)
-	if err == nil {
-		err = c.forgetStrays(t, flows)
-	}
-	for _, f := range flows {
-		if err == nil && t.anchoredHere(f) {
-			err = change(c.Table, mirror(f))
-		}
-	}
-	return unlessUnsupported(err)
+	return c.changeMirrors(t, p.Addr, t.anchoredHere, change)
 }
 
 // Load adds the entries that Save has written on the source, and that ImageArrived has not. It must succeed before the pod resumes.

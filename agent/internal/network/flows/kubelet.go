@@ -50,13 +50,7 @@ func (k Kubelet) Begin(_ context.Context, m kube.Move, end migrate.Role) error {
 
 // tidyTarget removes stray entries, and changes the mirrors of the connections whose packets return.
 func (k Kubelet) tidyTarget(t topology, m kube.Move, change func(conntrack.Table, conntrack.Flow) error) error {
-	flows, err := k.c.Table.Of(t.addrs...)
-	for _, f := range flows {
-		if m.CrossesClusters() && t.returns(f) {
-			err = errors.Join(err, change(k.c.Table, mirror(f)))
-		}
-	}
-	return errors.Join(unlessUnsupported(err), k.c.forgetStrays(t, flows))
+	return k.c.changeMirrors(t, m.Addr, func(f conntrack.Flow) bool { return m.CrossesClusters() && t.returns(f) }, change)
 }
 
 // Finish removes the pod's own entries from the end at which it does not run, and cleans up where it has arrived.

@@ -6,9 +6,6 @@ import (
 	"net/netip"
 	"slices"
 
-	"golang.org/x/sys/unix"
-
-	"github.com/drover-mesh/drover/agent/internal/sys/conntrack"
 	"github.com/drover-mesh/drover/agent/route"
 	"github.com/drover-mesh/drover/state"
 )
@@ -30,7 +27,7 @@ func (c *Carrier) PeerNodes(p state.Pod) ([]state.Node, error) {
 	}
 	flows, err := c.Table.Of(t.addrs...)
 	for _, f := range flows {
-		if !f.Passive && !f.Unanswered && (f.Protocol == unix.IPPROTO_UDP || f.State == conntrack.Established) {
+		if !f.Passive && !f.Unanswered && f.Open() {
 			peers[t.peer(f)], anchors[f.Mark], anchors[t.peersNode(f)] = true, true, true
 		}
 	}

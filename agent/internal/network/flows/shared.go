@@ -97,8 +97,7 @@ func (t topology) expired(flows []conntrack.Flow) (all []conntrack.Flow) {
 func (t topology) twinWarnings(carried []conntrack.Flow, target state.KubernetesNode) []string {
 	var dialled []string
 	for _, f := range carried {
-		open := f.Protocol == unix.IPPROTO_UDP || f.State == conntrack.Established
-		if open && t.isPod(f.Orig.Src) && !f.DNAT() && t.inOwnCluster(t.peersNode(f)) {
+		if f.Open() && t.isPod(f.Orig.Src) && !f.DNAT() && t.inOwnCluster(t.peersNode(f)) {
 			dialled = append(dialled, f.Orig.Dst.String())
 		}
 	}

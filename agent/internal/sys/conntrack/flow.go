@@ -49,6 +49,9 @@ func (f Flow) SNAT() bool { return !f.Passive && f.Orig.Src != f.Reply.Dst }
 // NAT reports whether the host changes either end of the connection.
 func (f Flow) NAT() bool { return f.DNAT() || f.SNAT() }
 
+// Open reports whether f is an established TCP connection, or UDP, which has no state.
+func (f Flow) Open() bool { return f.Protocol == unix.IPPROTO_UDP || f.State == Established }
+
 // States of a TCP flow (linux/netfilter/nf_conntrack_tcp.h). In TimeWait and those after it, a SYN replaces the entry.
 const (
 	synReceived = 2

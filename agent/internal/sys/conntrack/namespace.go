@@ -3,22 +3,21 @@ package conntrack
 import "github.com/drover-mesh/drover/agent/internal/sys/thread"
 
 // In returns the TCP and UDP flows of the network namespace with that descriptor. It is cheap if there are none.
-func In(netns int) (flows []Flow, err error) {
+func In(netns int) ([]Flow, error) { return listIn(netns, false) }
+
+// ZonedIn returns the flows that In leaves out, because a rule has put them into a zone.
+func ZonedIn(netns int) ([]Flow, error) { return listIn(netns, true) }
+
+func listIn(netns int, zoned bool) (flows []Flow, err error) {
 	err = thread.InNetwork(netns, func() error {
 		if n, _ := count(); n == 0 { // an error means that the kernel tracks nothing
 			return nil
 		}
-		return using(0, func(t Table) (err error) { flows, err = t.All(); return err })
-	})
-	return flows, err
-}
-
-// ZonedIn returns the flows that In leaves out, because a rule has put them into a zone.
-func ZonedIn(netns int) (flows []Flow, err error) {
-	err = using(netns, func(t Table) (err error) {
-		t.zoned = true
-		flows, err = t.All()
-		return err
+		return using(0, func(t Table) (err error) {
+			t.zoned = zoned
+			flows, err = t.All()
+			return err
+		})
 	})
 	return flows, err
 }
