@@ -204,7 +204,7 @@ func (f filter) addSourceNAT(all, pods *nftables.Set, node netip.Addr, s sharing
 	unchanged := f.Conn.AddChain(&nftables.Chain{Name: "unchanged", Table: f.Table})
 	f.keepPorts(unchanged, nft.HeaderOf(node))
 	f.Rule(unchanged, []expr.Any{loadAddress(ipv4Source), &expr.NAT{Type: expr.NATTypeSourceNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: 1}})
-	keep := slices.Concat(unmark, goTo(unchanged))
+	keep := slices.Concat(unmark, nft.GoTo(unchanged))
 
 	mesh := f.Conn.AddChain(&nftables.Chain{Name: "mesh", Table: f.Table})
 	f.Rule(mesh, nft.InputPrefix(vethPrefix), leavesBy(expr.CmpOpNeq, []byte(vethPrefix)), keep)
@@ -222,7 +222,7 @@ func (f filter) addSourceNAT(all, pods *nftables.Set, node netip.Addr, s sharing
 	f.Rule(mesh, keep)
 
 	sources := f.Chain("sources", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource, 2)
-	inMesh := goTo(mesh)
+	inMesh := nft.GoTo(mesh)
 	f.Rule(sources, leavesBy(expr.CmpOpEq, nft.DeviceName(Device)), inMesh)
 	f.Rule(sources, leavesBy(expr.CmpOpEq, []byte(vethPrefix)), inMesh)
 	f.Rule(sources, overlay(expr.CmpOpEq), nft.Status(nft.StatusDNAT, expr.CmpOpEq), inMesh)

@@ -10,9 +10,15 @@ import (
 // keepGateway copies the addresses of the host's end of a plugin's device to the overlay device. With ptp, only such ends have the
 // address from which the host connects to its pods, so those connections would hang once the last pod has left.
 func (r *Router) keepGateway(plugin netlink.Link) error {
+	if plugin.Type() != "veth" {
+		return nil
+	}
 	end, err := r.host.LinkByIndex(plugin.Attrs().ParentIndex)
+	if _, missing := errors.AsType[netlink.LinkNotFoundError](err); missing {
+		return nil
+	}
 	if err != nil || end.Type() != "veth" || end.Attrs().ParentIndex != plugin.Attrs().Index {
-		return nil //nolint:nilerr // the device has no such end
+		return wrap(err, "looking for its gateway")
 	}
 	addrs, err1 := r.host.AddrList(end, netlink.FAMILY_V4)
 	overlay, err2 := r.host.LinkByName(Device)

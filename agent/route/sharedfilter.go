@@ -27,10 +27,6 @@ func goesTo(network netip.Prefix) []expr.Any {
 	return nft.HeaderOf(network.Addr()).Destination(expr.CmpOpEq, network)
 }
 
-func goTo(chain *nftables.Chain) []expr.Any {
-	return []expr.Any{&expr.Verdict{Kind: expr.VerdictGoto, Chain: chain.Name}}
-}
-
 // mappedSource loads the address in a network that has the host bits of the packet's source.
 func mappedSource(to netip.Prefix) []expr.Any {
 	return []expr.Any{loadAddress(ipv4Source), &expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 4, Mask: netmap.HostMask(to), Xor: to.Addr().AsSlice()}}
@@ -93,8 +89,8 @@ func (f filter) addStrangers(again *nftables.Chain, strangers []sharingNode) err
 	disguise, reveal := f.Conn.AddChain(&nftables.Chain{Name: "disguise", Table: f.Table}), f.Conn.AddChain(&nftables.Chain{Name: "reveal", Table: f.Table})
 	opens := slices.Concat(overlay(expr.CmpOpEq), leavesBy(expr.CmpOpEq, []byte(vethPrefix)), nft.Tracked(expr.CtKeySTATE, expr.CtStateBitNEW, expr.CmpOpNeq))
 	marked := []expr.Any{&expr.Ct{Key: expr.CtKeyMARK, Register: 1}, &expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: word(0)}}
-	f.Rule(f.Chain("strangers", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityMangle, 0), opens, addressIn(ipv4Source, fixed), goTo(disguise))
-	f.Rule(f.Chain("checked", nftables.ChainTypeFilter, nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource, 3), opens, marked, goTo(reveal))
+	f.Rule(f.Chain("strangers", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityMangle, 0), opens, addressIn(ipv4Source, fixed), nft.GoTo(disguise))
+	f.Rule(f.Chain("checked", nftables.ChainTypeFilter, nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource, 3), opens, marked, nft.GoTo(reveal))
 
 	errs, byCluster := []error{err1, err2}, map[string][]expr.Any{}
 	for _, n := range strangers {

@@ -143,14 +143,14 @@ func (f family) addRules(l layout, forward, input, output *nftables.Chain) {
 			}
 		}
 	}
-	pods(forward, f.ip.Destination, goTo(toPod))
-	pods(forward, f.ip.Source, goTo(reply))
-	pods(output, f.ip.Destination, goTo(fromHost))
+	pods(forward, f.ip.Destination, nft.GoTo(toPod))
+	pods(forward, f.ip.Source, nft.GoTo(reply))
+	pods(output, f.ip.Destination, nft.GoTo(fromHost))
 	pods(input, f.ip.Source, f.portKey(src, destinationPort), f.in(probeSet), nft.Accept())
-	pods(input, f.ip.Source, goTo(reply))
+	pods(input, f.ip.Source, nft.GoTo(reply))
 
 	if l.kubernetes { // no device tells which pods are local, so all pairs are counted, and [attribute] chooses
-		pods(toPod, f.ip.Source, goTo(pair))
+		pods(toPod, f.ip.Source, nft.GoTo(pair))
 		f.Rule(toPod, overlay, nft.Accept())
 		f.Rule(toPod, f.key(src), f.in(nodeSet), nft.Accept())
 		for _, port := range []uint32{sourcePort, destinationPort} { // the cluster's resolver is a pod
@@ -158,16 +158,16 @@ func (f family) addRules(l layout, forward, input, output *nftables.Chain) {
 		}
 	} else {
 		f.Rule(toPod, overlay, nft.Accept())
-		pods(toPod, f.ip.Source, goTo(pair))
+		pods(toPod, f.ip.Source, nft.GoTo(pair))
 	}
-	f.Rule(toPod, goTo(request))
+	f.Rule(toPod, nft.GoTo(request))
 
 	marked := equals(&expr.Meta{Key: expr.MetaKeyPRIORITY, Register: reg}, binary.NativeEndian.AppendUint32(nil, probePriority))
 	for _, probe := range append([][]expr.Any{marked}, l.probes...) {
 		f.Rule(fromHost, probe, f.portKey(dst, sourcePort), f.update(probeSet))
 	}
 	f.Rule(fromHost, f.portKey(dst, sourcePort), f.in(probeSet), nft.Accept())
-	f.Rule(fromHost, goTo(request))
+	f.Rule(fromHost, nft.GoTo(request))
 
 	const original, replied = 0, 1 // enum ip_conntrack_dir
 	direction := &expr.Ct{Key: expr.CtKeyDIRECTION, Register: reg}
@@ -207,10 +207,6 @@ func loadPort(offset, register uint32) expr.Any {
 
 func equals(load expr.Any, value []byte) []expr.Any {
 	return []expr.Any{load, &expr.Cmp{Op: expr.CmpOpEq, Register: reg, Data: value}}
-}
-
-func goTo(chain *nftables.Chain) []expr.Any {
-	return []expr.Any{&expr.Verdict{Kind: expr.VerdictGoto, Chain: chain.Name}}
 }
 
 // read returns the kernel's counters.

@@ -104,17 +104,17 @@ func (r ruleset) addDNAT(l layout) {
 	}
 	r.Rule(prerouting, nft.Input(expr.CmpOpEq, route.Device), nft.Accept())
 	for _, network := range l.ranges {
-		both(ip.Family(), ip.Destination(expr.CmpOpEq, network), goTo(addresses))
+		both(ip.Family(), ip.Destination(expr.CmpOpEq, network), nft.GoTo(addresses))
 	}
 	r.Rule(prerouting, nft.InputPrefix(podDevices), ip.Family(), ip.Destination(expr.CmpOpNeq, netip.PrefixFrom(l.self, 32)),
-		loadAddr(destinationAddr, reg), in(nodeSet), goTo(nodePorts))
+		loadAddr(destinationAddr, reg), in(nodeSet), nft.GoTo(nodePorts))
 	r.Rule(prerouting, []expr.Any{
 		&expr.Socket{Key: expr.SocketKeyTransparent, Register: reg}, &expr.Cmp{Op: expr.CmpOpLte, Register: reg, Data: []byte{1}},
 	}, nft.Accept())
 	both(ip.Family(), ip.Destination(expr.CmpOpNeq, netip.MustParsePrefix("127.0.0.0/8")), []expr.Any{
 		&expr.Fib{Register: reg, FlagDADDR: true, ResultADDRTYPE: true},
 		&expr.Cmp{Op: expr.CmpOpEq, Register: reg, Data: binary.NativeEndian.AppendUint32(nil, unix.RTN_LOCAL)},
-	}, goTo(nodePorts))
+	}, nft.GoTo(nodePorts))
 }
 
 // addSNAT makes replies return through this node:
@@ -255,8 +255,4 @@ func in(set string) []expr.Any { return []expr.Any{&expr.Lookup{SourceRegister: 
 
 func mapTo(name string, register uint32) []expr.Any {
 	return []expr.Any{&expr.Lookup{SourceRegister: reg, SetName: name, DestRegister: register, IsDestRegSet: true}}
-}
-
-func goTo(chain *nftables.Chain) []expr.Any {
-	return []expr.Any{&expr.Verdict{Kind: expr.VerdictGoto, Chain: chain.Name}}
 }
