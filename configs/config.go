@@ -130,14 +130,6 @@ type Overlay struct {
 	InnerPort uint16 `yaml:"innerPort" want:"a UDP port, or 0 for the default"`
 }
 
-// VXLANPort returns the port of the overlay's VXLAN packets, whether or not tunnels carry them.
-func (o Overlay) VXLANPort() uint16 {
-	if o.Backend != state.WireGuard {
-		return o.Port
-	}
-	return cmp.Or(o.InnerPort, overlayPort(state.VXLAN))
-}
-
 // overlayPort returns a backend's standard or conventional port.
 func overlayPort(b state.Backend) uint16 {
 	if b == state.WireGuard {

@@ -4,9 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"strings"
 
 	"github.com/vishvananda/netlink"
+
+	"github.com/drover-mesh/drover/internal/firewall"
 )
 
 // Device implements Host.
@@ -47,7 +48,8 @@ func deviceOf(address netip.Addr) (index int, err error) {
 	return 0, errors.New("there is no default route, and no address is configured")
 }
 
-// isOurs reports whether a device has one of the names that agent/route and agent/tunnel use.
-func isOurs(device string) bool {
-	return strings.HasPrefix(device, "drover-") || strings.HasPrefix(device, "drv")
+// Refuses implements Host. It sees the rules of nft and iptables-nft, but not those of iptables-legacy.
+func (Real) Refuses(pods netip.Prefix) (string, error) {
+	v, err := firewall.Judge(pods)
+	return v.Chain, explain(err)
 }

@@ -7,6 +7,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/internal/firewall"
 )
 
 // protocol marks drover's routes (agent/route/numbers.go).
@@ -31,7 +33,7 @@ func (Real) Uses(pods netip.Prefix) (string, error) {
 		return "", fmt.Errorf("listing addresses: %w", err)
 	}
 	for _, a := range addresses {
-		if device := devices[a.LinkIndex]; !isOurs(device) && pods.Contains(prefixOf(a.IPNet).Addr()) {
+		if device := devices[a.LinkIndex]; !firewall.IsMeshDevice(device) && pods.Contains(prefixOf(a.IPNet).Addr()) {
 			return fmt.Sprintf("the address %v of %s", a.IPNet, device), nil
 		}
 	}
@@ -40,7 +42,7 @@ func (Real) Uses(pods netip.Prefix) (string, error) {
 		return "", fmt.Errorf("listing routes: %w", err)
 	}
 	for _, r := range routes {
-		if device := devices[r.LinkIndex]; r.Protocol != protocol && !isOurs(device) && conflicts(r, pods) {
+		if device := devices[r.LinkIndex]; r.Protocol != protocol && !firewall.IsMeshDevice(device) && conflicts(r, pods) {
 			return fmt.Sprintf("the route to %v via %s", r.Dst, device), nil
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/doctor"
 	"github.com/drover-mesh/drover/configs"
+	"github.com/drover-mesh/drover/internal/firewall"
 	"github.com/drover-mesh/drover/internal/inodes"
 	"github.com/drover-mesh/drover/internal/kube/install"
 	"github.com/drover-mesh/drover/internal/kube/install/admin"
@@ -95,11 +96,11 @@ func check(ctx context.Context, s install.Settings, log *slog.Logger) doctor.Rep
 }
 
 func checkForwarding(network netip.Prefix) error {
-	chain, err := doctor.Real{}.SurelyRefuses(network)
-	if err != nil || chain == "" {
+	v, err := firewall.Judge(network)
+	if err != nil || !v.Certain {
 		return err
 	}
-	return &install.UnfitError{Reason: fmt.Sprintf("%s drops packets forwarded for %s", chain, network), Fix: "accept that network there, as a source and as a destination"}
+	return &install.UnfitError{Reason: fmt.Sprintf("%s drops packets forwarded for %s", v.Chain, network), Fix: "accept that network there, as a source and as a destination"}
 }
 
 // remove undoes all that drover has done to the node.

@@ -20,6 +20,7 @@ func TestMoveThatWouldCutThePodOffIsRefused(t *testing.T) {
 		{"type filter hook output priority 0; udp dport 4789 drop;", "pod traffic does not pass between it and ams"},
 		{"type filter hook forward priority 0; policy drop;", "its firewall (ip blocked in) drops packets forwarded to " + pod.Address},
 		{"type filter hook input priority 0; ip saddr 10.77.3.1 udp dport 4789 drop;", "nyc (10.77.3.1), with which the pod has connections"},
+		{"type filter hook input priority 0; ip saddr 10.77.3.1 meta length > 1400 udp dport 4789 drop;", "packets of 1450 bytes do not pass between it and nyc"},
 	} {
 		m.inSite(t, "fra", "nft 'table ip blocked { chain in { "+c.rules+" }; }'")
 		_, stderr, exit := m.drover(t, "ams", "migrate", pod.Name, "--to", "fra")

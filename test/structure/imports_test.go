@@ -23,6 +23,7 @@ type importRule struct {
 // importRules say who may import what. The first rule that fits a directory holds.
 var importRules = []importRule{
 	{dir: "internal/bounded"},
+	{dir: "internal/firewall"},
 	{dir: "internal/netmap"},
 	{dir: "internal/units"},
 	{dir: "internal/task"},
@@ -83,7 +84,7 @@ func (r importRule) allows(own, path string, test bool) bool {
 	switch {
 	case test && (local == "test/isolation" || local == "test/volatile" || local == "test/fixture" || local == "test/bird" || local == "test/lab" || local == "test/kubelab"): // what a test runs on, whatever it tests
 		return true
-	case local == "internal/bounded", local == "internal/task", local == "internal/progress", local == "internal/units", local == "internal/yamlfile", local == "internal/inodes", local == "internal/inet", local == "internal/netmap", local == "internal/runc", local == "internal/traceid", local == "internal/logs":
+	case local == "internal/bounded", local == "internal/task", local == "internal/progress", local == "internal/units", local == "internal/yamlfile", local == "internal/inodes", local == "internal/inet", local == "internal/firewall", local == "internal/netmap", local == "internal/runc", local == "internal/traceid", local == "internal/logs":
 		return true
 	case strings.HasPrefix(local+"/", "internal/kube/") && r.kube:
 		return true

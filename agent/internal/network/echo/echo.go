@@ -10,13 +10,13 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"maps"
+	"math"
 	"net"
 	"net/netip"
-	"slices"
 	"time"
 
 	"github.com/mdlayher/socket"
+	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/agent/route"
@@ -28,7 +28,9 @@ const (
 	etherType = 0x88b5
 	// A frame has one of these bytes, and then random ones that the answer repeats.
 	question, answer = 1, 2
-	frameSize        = 16
+	headerSize       = 16
+	// An answer continues with its sender's MTU in two bytes, unless that agent is older. It is as long as its question, if it can be.
+	minAnswer = headerSize + 2
 
 	resendEvery = 200 * time.Millisecond
 	reopenDelay = time.Second
@@ -54,6 +56,15 @@ func open() (conn *socket.Conn, to func(netip.Addr) unix.Sockaddr, err error) {
 	}, nil
 }
 
+// mtu returns the overlay's present MTU, or 0 if its device is being replaced.
+func mtu() int {
+	device, err := netlink.LinkByName(route.Device)
+	if err != nil {
+		return 0
+	}
+	return device.Attrs().MTU
+}
+
 // Answer answers other nodes' probes until ctx ends. It follows an overlay device that is missing at first, or is replaced.
 func Answer(ctx context.Context, failed task.Logger) {
 	for ctx.Err() == nil {
@@ -71,40 +82,62 @@ func answerAll(ctx context.Context) error {
 		return err
 	}
 	defer conn.Close()
-	for frame := make([]byte, frameSize); ; {
+	for frame := make([]byte, math.MaxUint16); ; {
 		n, from, err := conn.Recvfrom(ctx, frame, 0)
 		if err != nil {
 			return err
 		}
-		if sender, ok := from.(*unix.SockaddrLinklayer); ok && sender.Pkttype == unix.PACKET_HOST && n == frameSize && frame[0] == question {
+		if sender, ok := from.(*unix.SockaddrLinklayer); ok && sender.Pkttype == unix.PACKET_HOST && n >= headerSize && frame[0] == question {
+			size := mtu()
 			frame[0] = answer
-			_ = conn.Sendto(ctx, frame, unix.MSG_DONTWAIT, from) // like a loss on the way
+			binary.BigEndian.PutUint16(frame[headerSize:], uint16(size))
+			_ = conn.Sendto(ctx, frame[:max(min(n, size), minAnswer)], unix.MSG_DONTWAIT, from) // like a loss on the way
 		}
 	}
 }
 
-// Silent returns those of the nodes, by their underlay addresses, that answer no probe in time.
-func Silent(ctx context.Context, nodes []netip.Addr, timeout time.Duration) ([]netip.Addr, error) {
+// A Fault is what a probe has found wrong with the path to a node.
+type Fault struct {
+	// Narrow means that small frames pass, but none of Size bytes, which the MTU of both ends allows. Otherwise none passes.
+	Narrow bool
+	Size   int
+}
+
+// Probe returns those of the nodes, by their underlay addresses, that answer no frame of the full size in time.
+func Probe(ctx context.Context, nodes []netip.Addr, timeout time.Duration) (map[netip.Addr]Fault, error) {
 	conn, to, err := open()
 	if err != nil {
 		return nil, err
 	}
 	defer conn.Close()
-	waiting, frame := map[string]netip.Addr{}, make([]byte, frameSize)
+	frame := make([]byte, max(mtu(), minAnswer))
+	waiting, faults := map[string]netip.Addr{}, map[netip.Addr]Fault{}
 	for _, node := range nodes {
-		waiting[rand.Text()[:frameSize-1]] = node
+		waiting[rand.Text()[:headerSize-1]], faults[node] = node, Fault{Size: len(frame)}
 	}
 	for deadline := time.Now().Add(timeout); len(waiting) > 0 && time.Now().Before(deadline) && ctx.Err() == nil; {
 		for nonce, node := range waiting {
-			_ = conn.Sendto(ctx, append([]byte{question}, nonce...), 0, to(node)) // like a loss on the way
+			copy(frame, append([]byte{question}, nonce...))
+			for _, size := range []int{headerSize, faults[node].Size} {
+				_ = conn.Sendto(ctx, frame[:size], 0, to(node)) // like a loss on the way
+			}
 		}
 		round, cancel := context.WithTimeout(ctx, resendEvery)
 		for len(waiting) > 0 && round.Err() == nil {
-			if n, _, err := conn.Recvfrom(round, frame, 0); err == nil && n == frameSize && frame[0] == answer {
-				delete(waiting, string(frame[1:]))
+			clear(frame)
+			n, _, err := conn.Recvfrom(round, frame, 0)
+			nonce := string(frame[1:headerSize])
+			node, asked := waiting[nonce]
+			if err != nil || !asked || frame[0] != answer {
+				continue
+			}
+			faults[node] = Fault{Narrow: true, Size: min(len(frame), int(binary.BigEndian.Uint16(frame[headerSize:])))}
+			if n >= faults[node].Size {
+				delete(waiting, nonce)
+				delete(faults, node)
 			}
 		}
 		cancel()
 	}
-	return slices.SortedFunc(maps.Values(waiting), netip.Addr.Compare), ctx.Err()
+	return faults, ctx.Err()
 }

@@ -1,6 +1,7 @@
 package routing
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -27,7 +28,7 @@ type Devices struct {
 func Open(ctx context.Context, c configs.Config, detach []string, log *slog.Logger) (*Devices, error) {
 	config := route.Config{
 		Node: c.Node, Underlay: c.Address.Addr(), PodCIDR: c.PodCIDR,
-		VNI: int(c.Overlay.VNI), Port: int(c.Overlay.VXLANPort()), Ethernet: c.Overlay.Backend == state.Routed, Gateway: c.Gateway, Log: log.With("part", "route"),
+		VNI: int(c.Overlay.VNI), Port: int(VXLANPort(c.Overlay)), Ethernet: c.Overlay.Backend == state.Routed, Gateway: c.Gateway, Log: log.With("part", "route"),
 	}
 	r := &Devices{}
 	if c.Overlay.Backend == state.WireGuard {
@@ -37,7 +38,7 @@ func Open(ctx context.Context, c configs.Config, detach []string, log *slog.Logg
 		}
 		config.Tunnelled = tunnel.Overhead
 		r.Tunnels, err = tunnel.Open(tunnel.Config{
-			Dir: filepath.Join(c.StateDir, "tunnels"), Port: c.Overlay.Port, VXLAN: c.Overlay.VXLANPort(), VNI: c.Overlay.VNI,
+			Dir: filepath.Join(c.StateDir, "tunnels"), Port: c.Overlay.Port, VXLAN: VXLANPort(c.Overlay), VNI: c.Overlay.VNI,
 			Program: slices.Concat(detach, program), Log: log.With("part", "tunnel"),
 		})
 		if err != nil {
@@ -76,4 +77,12 @@ func warnOfOverlap(log *slog.Logger, networks ...netip.Prefix) {
 			log.Warn("the pod network overlaps addresses of other containers or hosts, which become unreachable; run drover doctor for a fix", "podCIDR", pods, "host", used)
 		}
 	}
+}
+
+// VXLANPort returns the port of the overlay's VXLAN packets, whether or not tunnels carry them.
+func VXLANPort(o configs.Overlay) uint16 {
+	if o.Backend != state.WireGuard {
+		return o.Port
+	}
+	return cmp.Or(o.InnerPort, route.DefaultPort)
 }

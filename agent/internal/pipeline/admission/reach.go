@@ -8,11 +8,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/drover-mesh/drover/agent/doctor"
 	"github.com/drover-mesh/drover/agent/internal/network/echo"
+	"github.com/drover-mesh/drover/agent/internal/network/routing"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/route"
 	"github.com/drover-mesh/drover/configs"
+	"github.com/drover-mesh/drover/internal/firewall"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -32,17 +33,28 @@ func (ck *Checker) checkReachable(ctx context.Context, out *findings, p migrate.
 			names[n.Addr.Addr()] = n.Name
 		}
 	}
-	silent, err := echo.Silent(ctx, slices.Collect(maps.Keys(names)), probeTimeout)
-	if err != nil || len(silent) == 0 {
+	faults, err := echo.Probe(ctx, slices.Collect(maps.Keys(names)), probeTimeout)
+	if err != nil {
 		return err
 	}
-	const reason = "pod traffic does not pass between it and %s (%s)%s: the overlay carried no probe there and back in %v"
-	if addr := source.Addr.Addr(); slices.Contains(silent, addr) {
-		out.refuse(overlayFix(ck.Overlay), reason, p.Source, addr, "", probeTimeout)
+	const (
+		blocked = "pod traffic does not pass between it and %s (%s)%s: the overlay carried no probe there and back in %v"
+		peer    = ", with which the pod has connections"
+		fixMTU  = "set the path's MTU on the nodes' interfaces; see docs/network/network.md#mtu"
+	)
+	if fault, ok := faults[source.Addr.Addr()]; ok && !fault.Narrow {
+		out.refuse(overlayFix(ck.Overlay), blocked, p.Source, source.Addr.Addr(), "", probeTimeout)
 		return nil
 	}
-	for _, addr := range silent {
-		out.refuse(overlayFix(ck.Overlay), reason, names[addr], addr, ", with which the pod has connections", probeTimeout)
+	for _, addr := range slices.SortedFunc(maps.Keys(faults), netip.Addr.Compare) {
+		switch fault, name := faults[addr], names[addr]; {
+		case !fault.Narrow:
+			out.refuse(overlayFix(ck.Overlay), blocked, name, addr, peer, probeTimeout)
+		case name == p.Source: // a pod must be able to leave a site whose own link has narrowed
+			out.warn("pods' packets of %d bytes do not pass between %s and %s, so large replies hang on that path; %s", fault.Size, name, out.node, fixMTU)
+		default:
+			out.refuse(fixMTU, "pods' packets of %d bytes do not pass between it and %s (%s)%s", fault.Size, name, addr, peer)
+		}
 	}
 	return nil
 }
@@ -54,15 +66,14 @@ func (out *findings) firewall(addrs []netip.Addr, moves bool) {
 			continue
 		}
 		const fix = "accept the network of that address in the chain; see docs/network/network.md#firewalls"
-		host, pod := doctor.Real{}, netip.PrefixFrom(addr, 32)
-		chain, err := host.Refuses(pod)
-		if err != nil || chain == "" { // a kernel without nf_tables has no such filter
+		v, _ := firewall.Judge(netip.PrefixFrom(addr, 32))
+		if v.Chain == "" { // a kernel without nf_tables has no such filter
 			continue
 		}
-		if closed, err := host.SurelyRefuses(pod); moves && err == nil && closed != "" {
-			out.refuse(fix, "its firewall (%s) drops packets forwarded to %s, so the pod would be unreachable", closed, addr)
+		if moves && v.Certain {
+			out.refuse(fix, "its firewall (%s) drops packets forwarded to %s, so the pod would be unreachable", v.Chain, addr)
 		} else {
-			out.warn("the firewall of %s (%s) drops packets forwarded to %s, unless a rule that drover can't judge accepts them; %s", out.node, chain, addr, fix)
+			out.warn("the firewall of %s (%s) drops packets forwarded to %s, unless a rule that drover can't judge accepts them; %s", out.node, v.Chain, addr, fix)
 		}
 	}
 }
@@ -73,9 +84,9 @@ func overlayFix(o configs.Overlay) string {
 	case state.Routed:
 		return "the overlay routed needs one Ethernet for all nodes, which lets a host use a second MAC address"
 	case state.WireGuard:
-		fix = fmt.Sprintf("open UDP ports %d and %d between the nodes, and UDP port %d on the devices drover-wg0 and drover-wg1", o.Port, o.Port+1, o.VXLANPort())
+		fix = fmt.Sprintf("open UDP ports %d and %d between the nodes, and UDP port %d on the devices drover-wg0 and drover-wg1", o.Port, o.Port+1, routing.VXLANPort(o))
 	}
-	if o.VXLANPort() == route.DefaultPort {
+	if routing.VXLANPort(o) == route.DefaultPort {
 		fix += "; Calico with VXLAN drops port 4789 from hosts outside its cluster"
 	}
 	return fix

@@ -3,7 +3,6 @@ package source
 import (
 	"context"
 	"net/netip"
-	"slices"
 	"time"
 
 	"github.com/drover-mesh/drover/agent/internal/network/echo"
@@ -13,8 +12,8 @@ import (
 // peerTimeout is how long a node that is down delays a move. It outlasts a round trip by satellite.
 const peerTimeout = time.Second
 
-// reachedPeers returns the nodes that carry a pod's connections, and that answer a probe. The others lose nothing by a move, or are too
-// old to answer.
+// reachedPeers returns the nodes that carry a pod's connections, and that answer a probe. The others have a broken path already, or
+// are too old to answer.
 func (s *Source) reachedPeers(ctx context.Context, p state.Pod) (names []string, err error) {
 	nodes, err := s.Flows.PeerNodes(p)
 	if err != nil || len(nodes) == 0 {
@@ -24,9 +23,9 @@ func (s *Source) reachedPeers(ctx context.Context, p state.Pod) (names []string,
 	for _, n := range nodes {
 		addrs = append(addrs, n.Addr.Addr())
 	}
-	silent, err := echo.Silent(ctx, addrs, peerTimeout)
+	faults, err := echo.Probe(ctx, addrs, peerTimeout)
 	for _, n := range nodes {
-		if !slices.Contains(silent, n.Addr.Addr()) {
+		if _, faulty := faults[n.Addr.Addr()]; !faulty {
 			names = append(names, n.Name)
 		}
 	}

@@ -146,13 +146,13 @@ func TestAMeshKeepsItsPorts(t *testing.T) {
 }
 
 func TestANewMeshAvoidsCalicosPortInsideWireGuard(t *testing.T) {
-	for created, want := range map[install.Ports]uint16{{}: 4789, {Gossip: 7401, Overlay: 7402}: 7404} {
+	for created, want := range map[install.Ports]uint16{{}: 0, {Gossip: 7401, Overlay: 7402}: 7404} {
 		m := newAPIServer(t).member(t, "a")
 		m.Settings.Mesh.Overlay = state.WireGuard
 		for _, m.Settings.Mesh.NewPorts = range []install.Ports{created, {Gossip: 9001, Overlay: 9002}} {
 			c, _, err := m.Start(t.Context())
 			require.NoError(t, err)
-			require.Equal(t, want, c.Overlay.VXLANPort())
+			require.Equal(t, want, c.Overlay.InnerPort)
 		}
 	}
 }

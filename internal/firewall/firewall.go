@@ -1,4 +1,5 @@
-package doctor
+// Package firewall finds out whether the host's packet filter forwards pod traffic.
+package firewall
 
 import (
 	"fmt"
@@ -11,32 +12,36 @@ import (
 	"github.com/google/nftables/expr"
 )
 
-// Refuses implements Host. It sees the rules of nft and iptables-nft, but not those of iptables-legacy.
-func (Real) Refuses(pods netip.Prefix) (string, error) { return refusingChain(pods, false) }
+// A Verdict names a base chain that drops the packets forwarded for pods. The zero value means that none does.
+type Verdict struct {
+	Chain string
+	// Certain is false if a rule that can't be judged may accept them.
+	Certain bool
+}
 
-// SurelyRefuses is Refuses, except that it gives the benefit of the doubt to the rules that it can't judge.
-func (Real) SurelyRefuses(pods netip.Prefix) (string, error) { return refusingChain(pods, true) }
-
-func refusingChain(pods netip.Prefix, lenient bool) (string, error) {
+// Judge reads the rules of nft and iptables-nft, but not those of iptables-legacy. It prefers a certain verdict.
+func Judge(pods netip.Prefix) (v Verdict, err error) {
 	conn, err := nftables.New()
 	if err != nil {
-		return "", fmt.Errorf("connecting to nftables: %w", err)
+		return v, fmt.Errorf("connecting to nftables: %w", err)
 	}
 	chains, err := conn.ListChains()
 	if err != nil {
-		return "", fmt.Errorf("listing the nftables chains: %w", explain(err))
+		return v, fmt.Errorf("listing the nftables chains: %w", err)
 	}
-	f := firewall{conn: conn, chains: chains, pods: pods, lenient: lenient}
-	for _, c := range chains {
-		ours := c.Table.Family == nftables.TableFamilyIPv4 || c.Table.Family == nftables.TableFamilyINet
-		if !ours || c.Hooknum == nil || *c.Hooknum != *nftables.ChainHookForward {
-			continue
+	for _, lenient := range []bool{false, true} {
+		chain, err := firewall{conn: conn, chains: chains, pods: pods, lenient: lenient}.refusingChain()
+		if err != nil || chain == "" {
+			return v, err
 		}
-		if refuses, err := f.refuses(c); err != nil || refuses {
-			return strings.Join([]string{families[c.Table.Family], c.Table.Name, c.Name}, " "), err
-		}
+		v = Verdict{Chain: chain, Certain: lenient}
 	}
-	return "", nil
+	return v, nil
+}
+
+// IsMeshDevice reports whether a device has one of the names that agent/route and agent/tunnel use.
+func IsMeshDevice(name string) bool {
+	return strings.HasPrefix(name, "drover-") || strings.HasPrefix(name, "drv")
 }
 
 // families has the names that nft uses.
@@ -47,7 +52,20 @@ type firewall struct {
 	conn    *nftables.Conn
 	chains  []*nftables.Chain
 	pods    netip.Prefix
-	lenient bool
+	lenient bool // rules that can't be judged count as rules for pods
+}
+
+func (f firewall) refusingChain() (string, error) {
+	for _, c := range f.chains {
+		family, ours := families[c.Table.Family]
+		if !ours || c.Hooknum == nil || *c.Hooknum != *nftables.ChainHookForward {
+			continue
+		}
+		if refuses, err := f.refuses(c); err != nil || refuses {
+			return strings.Join([]string{family, c.Table.Name, c.Name}, " "), err
+		}
+	}
+	return "", nil
 }
 
 // refuses reports whether a base chain drops by default and has no rule that accepts pod traffic.
@@ -186,7 +204,7 @@ func (r *rule) addDoubt(parts []expr.Any) {
 func (f firewall) concerns(loaded expr.Any, mask, value []byte) bool {
 	if meta, ok := loaded.(*expr.Meta); ok {
 		device := string(value)
-		return (meta.Key == expr.MetaKeyIIFNAME || meta.Key == expr.MetaKeyOIFNAME) && isOurs(device)
+		return (meta.Key == expr.MetaKeyIIFNAME || meta.Key == expr.MetaKeyOIFNAME) && IsMeshDevice(device)
 	}
 	if !isAddress(loaded) || len(value) > 4 {
 		return false

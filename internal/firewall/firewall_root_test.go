@@ -1,18 +1,29 @@
 //go:build root
 
-package doctor
+package firewall
 
 import (
-	"errors"
 	"fmt"
 	"net/netip"
 	"os/exec"
+	"runtime"
 	"testing"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 )
+
+// judgeAfter runs a command in a new network namespace, in which the test then stays.
+func judgeAfter(t *testing.T, command string, args ...string) Verdict {
+	t.Helper()
+	runtime.LockOSThread() // never unlocked, so the thread ends with the test
+	require.NoError(t, unix.Unshare(unix.CLONE_NEWNET))
+	out, err := exec.CommandContext(t.Context(), command, args...).CombinedOutput()
+	require.NoError(t, err, "%s", out)
+	v, err := Judge(netip.MustParsePrefix("10.88.0.0/16"))
+	require.NoError(t, err)
+	return v
+}
 
 // Each case is a typical firewall, with the chain that blocks pod traffic.
 func TestFirewallThatRefusesPods(t *testing.T) {
@@ -48,16 +59,7 @@ END`
 		"what comes in":             {`nft 'table inet f { chain f { type filter hook input priority 0; policy drop; }; }'`, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			require.NoError(t, inNamespaces(unix.CLONE_NEWNET, func() error {
-				if out, err := exec.Command("sh", "-ec", x.setup).CombinedOutput(); err != nil {
-					return fmt.Errorf("%w: %s", err, out)
-				}
-				chain, err := Real{}.Refuses(netip.MustParsePrefix("10.88.0.0/16"))
-				assert.Equal(t, x.refuses, chain)
-				surely, surelyErr := Real{}.SurelyRefuses(netip.MustParsePrefix("10.88.0.0/16"))
-				assert.Equal(t, x.refuses, surely)
-				return errors.Join(err, surelyErr)
-			}))
+			require.Equal(t, Verdict{Chain: x.refuses, Certain: x.refuses != ""}, judgeAfter(t, "sh", "-ec", x.setup))
 		})
 	}
 }
@@ -66,13 +68,7 @@ func TestARuleThatMayAdmitPodsRefusesNoMove(t *testing.T) {
 	for _, rule := range []string{
 		`iifname { "drover-vx", "lan" } accept`, `iifname != "wan" accept`, `iifname vmap { "drover-vx": accept }`, `meta mark 7 accept`, `tcp dport 80 accept`,
 	} {
-		require.NoError(t, inNamespaces(unix.CLONE_NEWNET, func() error {
-			if out, err := exec.Command("nft", "table inet f { chain f { type filter hook forward priority 0; policy drop; "+rule+"; }; }").CombinedOutput(); err != nil {
-				return fmt.Errorf("%w: %s", err, out)
-			}
-			chain, err := Real{}.SurelyRefuses(netip.MustParsePrefix("10.88.0.0/16"))
-			assert.Empty(t, chain, rule)
-			return err
-		}))
+		table := "table inet f { chain f { type filter hook forward priority 0; policy drop; " + rule + "; }; }"
+		require.Equal(t, Verdict{Chain: "inet f f"}, judgeAfter(t, "nft", table), rule)
 	}
 }
