@@ -23,7 +23,7 @@ type importRule struct {
 // importRules say who may import what. The first rule that fits a directory holds.
 var importRules = []importRule{
 	{dir: "internal/bounded"},
-	{dir: "internal/firewall"},
+	{dir: "internal/firewall", thirdParty: []string{"github.com/google/nftables", "golang.org/x/sys"}},
 	{dir: "internal/netmap"},
 	{dir: "internal/units"},
 	{dir: "internal/task"},

@@ -26,10 +26,15 @@ func TestProposeTimesOutWithoutQuorum(t *testing.T) {
 	})
 }
 
+// cutOff is the state of a node that waits for a leader in vain.
+type cutOff struct{ State }
+
+func (cutOff) Sync(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }
+
 func TestCatchUpGivesUpWithoutQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
-		(&Proposer{State: agenttest.NoQuorum{}}).CatchUp(t.Context())
+		(&Proposer{State: cutOff{}}).CatchUp(t.Context())
 		require.Equal(t, CatchUpTimeout, time.Since(start))
 	})
 }

@@ -124,14 +124,16 @@ func Probe(ctx context.Context, nodes []netip.Addr, timeout time.Duration) (map[
 		}
 		round, cancel := context.WithTimeout(ctx, resendEvery)
 		for len(waiting) > 0 && round.Err() == nil {
-			clear(frame)
 			n, _, err := conn.Recvfrom(round, frame, 0)
-			nonce := string(frame[1:headerSize])
-			node, asked := waiting[nonce]
-			if err != nil || !asked || frame[0] != answer {
+			if err != nil {
 				continue
 			}
-			faults[node] = Fault{Narrow: true, Size: min(len(frame), int(binary.BigEndian.Uint16(frame[headerSize:])))}
+			nonce, theirs := readAnswer(frame[:n])
+			node, asked := waiting[nonce]
+			if !asked {
+				continue
+			}
+			faults[node] = Fault{Narrow: true, Size: min(len(frame), theirs)}
 			if n >= faults[node].Size {
 				delete(waiting, nonce)
 				delete(faults, node)
@@ -140,4 +142,15 @@ func Probe(ctx context.Context, nodes []netip.Addr, timeout time.Duration) (map[
 		cancel()
 	}
 	return faults, ctx.Err()
+}
+
+// readAnswer returns no nonce if the frame is not an answer, and no MTU if its sender is older.
+func readAnswer(frame []byte) (nonce string, mtu int) {
+	if len(frame) < headerSize || frame[0] != answer {
+		return "", 0
+	}
+	if len(frame) >= minAnswer { // Ethernet pads with zeros
+		mtu = int(binary.BigEndian.Uint16(frame[headerSize:]))
+	}
+	return string(frame[1:headerSize]), mtu
 }
