@@ -2,12 +2,14 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/cmd/internal/ui"
 )
 
@@ -38,6 +40,9 @@ run it again to resume.`,
 			if err != nil {
 				for _, note := range notes { // another attempt would not repeat them
 					in.Progress(note)
+				}
+				if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+					return api.Errorf(api.Unavailable, "", "the uninstall did not end in %v: %w", timeout, err).WithCure("run it again to resume")
 				}
 				return err
 			}

@@ -97,7 +97,10 @@ func (in *Installation) awaitPod(ctx context.Context, pod *corev1.Pod, phase cor
 		if pod.Status.Phase == corev1.PodFailed {
 			return "", errors.New(strings.TrimPrefix(problem, "its pod has ended: "))
 		}
-		return fmt.Sprintf("pod %s on node %s %s", pod.Name, pod.Spec.NodeName, problem), nil
+		if problem = strings.TrimSuffix(problem, ":"); problem != "" {
+			problem = " (" + problem + ")"
+		}
+		return fmt.Sprintf("pod %s on node %s%s", pod.Name, pod.Spec.NodeName, problem), nil
 	})
 }
 

@@ -48,7 +48,7 @@ func (in *Installation) Uninstall(ctx context.Context, force bool) (notes []stri
 		return nil, &api.Error{
 			Code: api.FailedPrecondition, What: "uninstalling drover from cluster " + in.Settings.Cluster.Name, Why: "these depend on it", Violations: dependents,
 			Cure: "move the pods home and remove their runtimeClassName, and uninstall the cluster with the mesh's servers last.\n" +
-				"kubectl drover uninstall --force goes on anyway, and deletes the pods of this cluster",
+				"kubectl drover uninstall --force goes on anyway, and deletes this cluster's pods of the RuntimeClass",
 		}
 	}
 	for _, d := range dependents {
@@ -77,7 +77,7 @@ func (in *Installation) Uninstall(ctx context.Context, force bool) (notes []stri
 	if agent != "" {
 		in.Progress("leaving the mesh")
 		left, err := runTask[install.Notes](ctx, in, agent, append([]string{install.TaskLeave}, tokens...)...)
-		if err != nil && !force {
+		if err != nil && (!force || ctx.Err() != nil) {
 			return nil, fmt.Errorf("leaving the mesh: %w", err)
 		}
 		if notes = left.Notes; err != nil {

@@ -79,9 +79,16 @@ const removeTimeout = time.Minute
 func Leave(ctx context.Context, agent *api.Client, cluster string, tokenIDs []string) (install.Notes, error) {
 	var result install.Notes
 	m, err := readMembership(ctx, agent, cluster)
+	self := m.status.Node
+	siblings := slices.DeleteFunc(slices.Clone(m.own), func(node string) bool { return node == self })
 	switch {
 	case err != nil || len(m.others) == 0: // the mesh ends with this cluster
 		return result, err
+	case !slices.Contains(m.own, self) || isRefused(ctx, agent, m.otherServers()): // an earlier attempt got this far
+		if len(siblings) > 0 {
+			result.Notes = []string{fmt.Sprintf("%s has left the mesh, which may still list %s; if so, run on a server: drover node rm", self, strings.Join(siblings, ", "))}
+		}
+		return result, nil
 	case !m.keepsQuorum():
 		result.Notes = []string{"the mesh has lost its servers, and still lists this cluster's nodes; see drover mesh recover --help"}
 		return result, nil
@@ -91,12 +98,9 @@ func Leave(ctx context.Context, agent *api.Client, cluster string, tokenIDs []st
 			return result, err
 		}
 	}
-	self := m.status.Node
-	for _, node := range m.own {
-		if node != self {
-			if err := removeNode(ctx, agent, node); err != nil {
-				return result, err
-			}
+	for _, node := range siblings {
+		if err := removeNode(ctx, agent, node); err != nil {
+			return result, err
 		}
 	}
 	if !removeSelf(ctx, agent, self, m.otherServers()) {
@@ -105,8 +109,7 @@ func Leave(ctx context.Context, agent *api.Client, cluster string, tokenIDs []st
 	return result, nil
 }
 
-// removeSelf reports whether the agent's own node is removed. The mesh usually hangs up on the node before it responds. Then the
-// proof is that the remaining servers refuse its certificate.
+// removeSelf reports whether the agent's own node is removed.
 func removeSelf(ctx context.Context, agent *api.Client, self string, servers []string) bool {
 	ctx, cancel := context.WithTimeout(ctx, removeTimeout)
 	defer cancel()
@@ -114,18 +117,24 @@ func removeSelf(ctx context.Context, agent *api.Client, self string, servers []s
 		attempt, cancel := context.WithTimeout(ctx, 2*retryDelay)
 		_, err := agent.RemoveNode(attempt, self, api.RemoveNodeOptions{Force: true, DeletePods: true})
 		cancel()
-		if err == nil || api.AsError(err).Code == api.NotFound {
+		if err == nil || api.AsError(err).Code == api.NotFound || isRefused(ctx, agent, servers) {
 			return true
-		}
-		for _, server := range servers { // any request that the agent forwards will do
-			if _, err := agent.ListImages(ctx, server); err != nil && strings.Contains(err.Error(), "refused this node's certificate") {
-				return true
-			}
 		}
 		if !task.Sleep(ctx, retryDelay) {
 			return false
 		}
 	}
+}
+
+// isRefused reports whether a server refuses the agent's certificate. That may be the only sign of the node's removal, because the mesh
+// usually hangs up before the node has learned of it.
+func isRefused(ctx context.Context, agent *api.Client, servers []string) bool {
+	ctx, cancel := context.WithTimeout(ctx, removeTimeout)
+	defer cancel()
+	return slices.ContainsFunc(servers, func(server string) bool {
+		_, err := agent.ListImages(ctx, server) // any request that the agent forwards will do
+		return err != nil && strings.Contains(err.Error(), "refused this node's certificate")
+	})
 }
 
 // removeNode returns when the node has lost its vote too. Removing the next server before that could cost the quorum.

@@ -1,0 +1,29 @@
+//go:build kubernetes
+
+package kubernetes
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/drover-mesh/drover/test/kubelab"
+)
+
+// An uninstall that is interrupted can leave an agent that runs, but is no member any more. West is a server first, and then plain.
+func TestUninstallResumesAfterTheClusterHasLeftTheMesh(t *testing.T) {
+	e := newExclusiveEnv(t)
+	nodes := e.meshNodes()
+	resume := func() {
+		t.Helper()
+		e.on("ams", kubelab.NodeCLI, "node", "rm", "west-fra", "--force")
+		require.NotContains(t, e.kubectl(west, "drover", "uninstall", inDroverNamespace), "node rm")
+		require.NotContains(t, e.on("fra", "sh", "-c", showNodeConfig), "drover")
+		require.NoError(t, e.lab.HelmInstall(e.ctx(), west))
+	}
+	resume()
+	e.kubectl(west, "drover", "join", inDroverNamespace, "--mesh-context", east)
+	resume()
+	e.joinAsServer(west)
+	require.Equal(t, nodes, e.meshNodes())
+}
