@@ -11,7 +11,19 @@ import (
 // This file has the rules for [KubernetesNode.SharedCIDR]: only other shared networks may overlap one, and no pod of the mesh has an
 // address in one.
 
-const setMovableCIDR = "a moved pod keeps its address, so give both clusters a cluster.movableCIDR: an unused network of the same size, different in each"
+// overlapFix says which of two clusters with overlapping networks must change.
+func overlapFix(a, b KubernetesNode) string {
+	const give = "a moved pod keeps its address, so give %s a cluster.movableCIDR: an unused network of the same size, different in each cluster"
+	switch {
+	case a.SharedCIDR.IsValid() && b.SharedCIDR.IsValid():
+		return fmt.Sprintf("give cluster %s another cluster.movableCIDR: no two clusters may have the same, and no pod network may overlap one", a.Cluster)
+	case a.SharedCIDR.IsValid():
+		return fmt.Sprintf(give, "cluster "+b.Cluster)
+	case b.SharedCIDR.IsValid():
+		return fmt.Sprintf(give, "cluster "+a.Cluster)
+	}
+	return fmt.Sprintf(give, "both clusters")
+}
 
 // networks returns all networks in which the cluster's pods have addresses.
 func (k KubernetesNode) networks() []netip.Prefix {
@@ -53,7 +65,7 @@ func (v View) admitShared(node string, k KubernetesNode) Result {
 		}
 		for _, pair := range [][2][]netip.Prefix{{k.networks(), other.ClusterCIDRs}, {k.ClusterCIDRs, other.networks()}} {
 			if a, b, ok := overlap(pair[0], pair[1]); ok {
-				return refused("the pod network %s of cluster %s overlaps %s of cluster %s", a, k.Cluster, b, other.Cluster).withHint(setMovableCIDR)
+				return refused("the pod network %s of cluster %s overlaps %s of cluster %s", a, k.Cluster, b, other.Cluster).withHint(overlapFix(k, *other))
 			}
 		}
 	}

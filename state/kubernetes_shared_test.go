@@ -21,7 +21,8 @@ func TestClustersShareANetworkOnceNoneMovesPodsFromIt(t *testing.T) {
 		must(t, m, startAgent(n.Name, LevelSharedNetworks))
 	}
 	must(t, m, RaiseFeatureLevel{Level: LevelSharedNetworks})
-	require.Contains(t, m.Apply(JoinCluster{"new", north}).Cure, "give both clusters a cluster.movableCIDR")
+	require.Contains(t, m.Apply(JoinCluster{"new", testKubernetesNode("north", "10.244.0.0/16")}).Cure, "give both clusters a cluster.movableCIDR")
+	require.Contains(t, m.Apply(JoinCluster{"new", north}).Cure, "give cluster east a cluster.movableCIDR")
 
 	must(t, m, testAdoption("web", "k-1", "10.244.1.5"))
 	require.Contains(t, m.Apply(JoinCluster{"east-2", east}).Reason, "pod web has moved with an address in 10.244.0.0/16")
@@ -44,6 +45,8 @@ func TestClustersShareANetworkOnceNoneMovesPodsFromIt(t *testing.T) {
 	} {
 		require.Contains(t, m.Apply(JoinCluster{"new", k}).Reason, want)
 	}
+	require.Contains(t, m.Apply(JoinCluster{"new", testKubernetesNode("north", "10.244.0.0/16")}).Cure, "give cluster north a cluster.movableCIDR")
+	require.Contains(t, m.Apply(JoinCluster{"new", sharingNode("north", "10.244.0.0/16", "10.246.0.0/16")}).Cure, "give cluster north another")
 	must(t, m, JoinCluster{"new", north})
 	later := startAgent("later", LevelSharedNetworks)
 	later.Node.Addr = netip.MustParseAddrPort("10.247.9.9:7400")

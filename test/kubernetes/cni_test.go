@@ -37,18 +37,22 @@ func (p *pod) awaitPreflight(flag, text string) {
 // renameCNI gives the lab's plugin the name of another until the test ends.
 func (e *env) renameCNI(node, name string) {
 	e.t.Helper()
+	own := "ptp"
+	if *cniFlag == "flannel" {
+		own = "bridge"
+	}
 	rename := func(name string) {
-		e.on(node, "sh", "-c", `cp -n /opt/cni/bin/ptp "/opt/cni/bin/$0"; sed -i -E '0,/"type": "[a-z-]+"/s//"type": "'"$0"'"/' `+conflist, name)
+		e.on(node, "sh", "-c", `cp -n /opt/cni/bin/`+own+` "/opt/cni/bin/$0"; sed -i -E '0,/"type": "[a-z-]+"/s//"type": "'"$0"'"/' `+conflist, name)
 		e.eventually("the agent reports the plugin", func() error {
 			status := e.kubectl(e.clusterOf(node), "get", inDroverNamespace, "pods", agentPods, "--field-selector=spec.nodeName="+node,
 				`--output=jsonpath={.items[*].metadata.annotations.drover\.dev/status}`)
-			if !strings.Contains(status, `"cni":"`+name+`"`) {
+			if !strings.Contains(status, `"cni":"`+name) {
 				return fmt.Errorf("its status is %s", status)
 			}
 			return nil
 		})
 	}
-	e.t.Cleanup(func() { rename("ptp") })
+	e.t.Cleanup(func() { rename(own) })
 	rename(name)
 }
 

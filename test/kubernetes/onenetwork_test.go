@@ -108,6 +108,18 @@ func TestOneNetworkNeedsNoQuorum(t *testing.T) {
 	web.reaches(e.serve("client"), true)
 }
 
+// Its pods keep the CNI's addresses, so the advice must not be to pass the test move.
+func TestOneNetworkNamesTheSettingForAnUnknownCNI(t *testing.T) {
+	e := newExclusiveEnv(t)
+	p := e.runPod("ams", "web")
+	e.renameCNI("nyc", "acme")
+	p.requireRefused("--to-node=nyc", "does not know the CNI plugin acme, so pods get no address from cluster.movableCIDR")
+	found, err := e.examine(east)
+	requireExitCode(t, 6, err)
+	require.Contains(t, found["/moved address"].Found, "east-nyc: drover does not know the CNI plugin acme")
+	require.Contains(t, found["/moved address"].Cure, "add it to the chart's cni.allow in cluster east")
+}
+
 // West leaves, is refused with its default settings, and joins as the refusal says.
 func TestOneNetworkJoin(t *testing.T) {
 	e := newExclusiveEnv(t)
@@ -115,7 +127,7 @@ func TestOneNetworkJoin(t *testing.T) {
 	e.kubectl(west, "drover", "uninstall", inDroverNamespace, "--force")
 	require.NotRegexp(t, `10\.24[67]\.|drover`, e.on("fra", "sh", "-ec", "ip route show table all; ip rule; "+showNodeConfig))
 
-	for value, reason := range map[string]string{"": "give both clusters a cluster.movableCIDR", "10.246.0.0/16": "overlaps 10.246.0.0/16 of cluster east"} {
+	for value, reason := range map[string]string{"": "give cluster west a cluster.movableCIDR", "10.246.0.0/16": "overlaps 10.246.0.0/16 of cluster east"} {
 		require.NoError(t, e.lab.HelmInstall(e.ctx(), west, "--set=cluster.movableCIDR="+value))
 		_, err := e.tryKubectl(west, "drover", "join", inDroverNamespace, "--mesh-context", east)
 		requireExitCode(t, 6, err)

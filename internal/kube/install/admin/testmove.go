@@ -46,6 +46,9 @@ func (in *Installation) checkNetwork(ctx context.Context, nodes []Node, found []
 	}
 	if err != nil {
 		f.Level, f.Found, f.Cure = doctor.Fail, err.Error(), "see the tested CNIs and the ports in docs/start/requirements.md"
+		if failed, ok := errors.AsType[*install.UnfitError](err); ok {
+			f.Found, f.Cure = failed.Reason, cmp.Or(failed.Fix, f.Cure)
+		}
 		return f
 	}
 	f.Found = fmt.Sprintf("%s moved from %s to %s, and answers pods on %d nodes", address, test.from, test.to, len(test.clients))
@@ -177,11 +180,14 @@ func (t testMove) awaitMove(ctx context.Context, move *v1alpha1.Migration) error
 	if err != nil || move.Status.Phase == v1alpha1.Succeeded {
 		return err
 	}
-	why := move.Status.Message
+	why, fixes := move.Status.Message, []string{move.Status.Fix}
 	for _, r := range move.Status.Refusals {
-		why += fmt.Sprintf("; %s (%s)", r.Reason, r.Fix)
+		why, fixes = why+"; "+strings.TrimPrefix(r.Subject+": ", ": ")+r.Reason, append(fixes, r.Fix)
 	}
-	return fmt.Errorf("the move from %s to %s has ended as %s: %s", t.from, t.to, move.Status.Phase, why)
+	return &install.UnfitError{
+		Reason: fmt.Sprintf("the move from %s to %s has ended as %s: %s", t.from, t.to, move.Status.Phase, why),
+		Fix:    strings.Join(slices.Compact(slices.DeleteFunc(fixes, func(fix string) bool { return fix == "" })), "; "),
+	}
 }
 
 func (t testMove) dial(ctx context.Context, address, hostname string) error {

@@ -45,6 +45,12 @@ func (m *Member) PreflightCNI(ctx context.Context, move kube.Move) (f kube.Findi
 		f.Refuse(unfit.Reason, unfit.Fix)
 		return f, nil
 	}
+	if len(unknown) > 0 && m.Settings.Cluster.MovableCIDR.IsValid() { // no test move could pass
+		f.Refuse(fmt.Sprintf("drover does not know the CNI plugin %s, so pods get no address from cluster.movableCIDR", unknown[0]),
+			fmt.Sprintf("if %s lets pods use addresses that it has not assigned, add it to the chart's cni.allow in cluster %s, "+
+				"run kubectl drover doctor, and create the pods of the RuntimeClass again", unknown[0], m.Settings.Cluster.Name))
+		return f, nil
+	}
 	if isTest := move.Pod.Namespace == m.Namespace && move.Pod.Labels[install.ComponentLabel] == install.TaskComponent; isTest || len(unknown) == 0 {
 		return f, nil
 	}
