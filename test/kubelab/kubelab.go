@@ -68,7 +68,7 @@ func Open(name string) (*Lab, error) {
 	l := &Lab{Lab: sites}
 	text, err := os.ReadFile(filepath.Join(l.Dir(), planFile))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("lab %q: %w; run drover lab down --name %[1]s, then drover lab up --name %[1]s --kubernetes", name, ErrNoClusters)
+		return nil, fmt.Errorf("lab %q: %w; unless it is still starting, run drover lab down --name %[1]s, then drover lab up --name %[1]s --kubernetes", name, ErrNoClusters)
 	}
 	if err == nil {
 		err = json.Unmarshal(text, &l.plan)
