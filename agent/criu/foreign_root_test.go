@@ -61,6 +61,31 @@ func TestReadOnlyPathsOfAnotherKernel(t *testing.T) {
 	require.Contains(t, shell(t, "cat /proc/$(head -n 1 %s/cgroup.procs)/mountinfo", string(from.freezer())), "/irq /proc/irq ro,")
 }
 
+// The images name the parent of the root mount, but don't have it. The kernel reuses IDs, so it may have the one after the highest.
+func TestAnAddedMountDoesNotBecomeTheParentOfTheRoot(t *testing.T) {
+	from, to := newSites(t)
+	c := from.start(t)
+	o := to.prepare(t, from, from.images(t))
+	o.ReadOnly = []string{"/proc/irq"}
+	var highest uint32
+	require.NoError(t, changeImages(o.Images, mountsPrefix, &mnt.MntEntry{}, func(m *mnt.MntEntry) edit {
+		if filepath.Clean("/"+m.GetMountpoint()) == "/proc/irq" { // as a dump leaves out a masked path
+			return dropped
+		}
+		highest = max(highest, m.GetMntId())
+		return kept
+	}))
+	require.NoError(t, changeImages(o.Images, mountsPrefix, &mnt.MntEntry{}, func(m *mnt.MntEntry) edit {
+		if filepath.Clean("/"+m.GetMountpoint()) != "/" {
+			return kept
+		}
+		m.ParentMntId = new(highest + 1)
+		return changed
+	}))
+	to.takeOver(t, from, o, c)
+	require.Contains(t, shell(t, "cat /proc/$(head -n 1 %s/cgroup.procs)/mountinfo", string(to.freezer())), "/irq /proc/irq ro,")
+}
+
 // hide adds a mount over a /proc file to the images, as runc's masks do.
 func hide(t *testing.T, images, path string) {
 	t.Helper()

@@ -15,9 +15,10 @@ import (
 // path. The runtime creates such mounts only when a container starts, and the pod may have started on a kernel without
 // the path. It is idempotent.
 func addReadOnly(images string, paths []string) error {
-	id := uint32(0) // the highest mount ID; IDs must be unique across all images
+	// IDs must be unique across all images. CRIU takes the mount whose parent is missing for the root, so that parent's is taken too.
+	id := uint32(0)
 	err := changeImages(images, mountsPrefix, &mnt.MntEntry{}, func(m *mnt.MntEntry) edit {
-		id = max(id, m.GetMntId())
+		id = max(id, m.GetMntId(), m.GetParentMntId())
 		return kept
 	})
 	if err != nil {
