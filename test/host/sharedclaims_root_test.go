@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
+	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/test/lab"
 )
 
@@ -210,7 +211,11 @@ func TestAReaderFollowsTheFailoverOfItsClaim(t *testing.T) {
 	m.awaitListed(t, "db .*Running.* nyc", "web-.*Running.* nyc")
 	m.healLinks(t)
 	require.True(t, waitFor(func() bool { return strings.Count(m.do(t, "ams", "pod", "ls"), "web-") == 1 }), "the old reader stays")
-	web := m.pods(t, "ams")[1]
+	m.awaitSettled(t, "db") // it is frozen for a standby every second
+	pods, err := m.clients["ams"].ListPods(t.Context(), false)
+	require.NoError(t, err)
+	web := pods[1]
+	require.Equal(t, api.PodRunning, web.Phase, web.Reason)
 	require.Zero(t, web.Containers[0].Restarts)
 	require.Equal(t, "paid\n", m.do(t, "ams", "pod", "exec", web.Name, "--", "cat", "/v/orders"))
 }

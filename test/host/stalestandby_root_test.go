@@ -8,7 +8,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/test/lab"
 )
 
@@ -46,5 +45,6 @@ func TestAnExecHoldsUpAStandbyOnlyForAWhile(t *testing.T) {
 	_, stderr, exit := m.drover(t, m.adminSite("ams"), "pod", "exec", "db", "--", "sh", "-c", "trap '' HUP TERM; sleep 1d; true")
 	require.NotZero(t, exit)
 	require.Contains(t, stderr, "it was ended after 3s")
-	require.Equal(t, api.PodRunning, m.awaitNewStandby(t, "db").Phase)
+	m.awaitNewStandby(t, "db")
+	require.Zero(t, m.awaitSettled(t, "db").Restarts()) // it may be frozen for the next one already
 }
