@@ -12,7 +12,7 @@ const (
 	TestedCNIKey = "tested"
 )
 
-// UnfitError says why pods can't move with a node's CNI.
+// UnfitError says why pods can't move in a cluster's network, and what helps.
 type UnfitError struct{ Reason, Fix string }
 
 func (e *UnfitError) Error() string { return e.Reason + "; " + e.Fix }

@@ -16,13 +16,22 @@ import (
 // drop that server from Raft, and no longer accepts its certificate.
 const minServers = 2
 
+// leaver is the [api.Client] of the agent that takes its cluster out of the mesh.
+type leaver interface {
+	ListNodes(ctx context.Context) ([]api.Node, error)
+	GetStatus(ctx context.Context) (api.Status, error)
+	ListImages(ctx context.Context, node string) ([]api.Image, error)
+	RevokeToken(ctx context.Context, id string) (api.Token, error)
+	RemoveNode(ctx context.Context, name string, o api.RemoveNodeOptions) (api.Removal, error)
+}
+
 // membership divides the mesh's nodes into those of one cluster and the others.
 type membership struct {
 	own, others []string
 	status      api.Status
 }
 
-func readMembership(ctx context.Context, agent *api.Client, cluster string) (m membership, err error) {
+func readMembership(ctx context.Context, agent leaver, cluster string) (m membership, err error) {
 	nodes, err := agent.ListNodes(ctx)
 	if err != nil {
 		return m, err
@@ -73,10 +82,13 @@ func Survey(ctx context.Context, agent *api.Client, cluster string) (s install.S
 	return s, err
 }
 
-const removeTimeout = time.Minute
+const (
+	removeTimeout  = time.Minute
+	refusalTimeout = 10 * time.Second // longer than the agent dials a server
+)
 
 // Leave revokes tokens, and removes a cluster's nodes from the mesh, the agent's own last. The cluster has no moved pods any more.
-func Leave(ctx context.Context, agent *api.Client, cluster string, tokenIDs []string) (install.Notes, error) {
+func Leave(ctx context.Context, agent leaver, cluster string, tokenIDs []string) (install.Notes, error) {
 	var result install.Notes
 	m, err := readMembership(ctx, agent, cluster)
 	self := m.status.Node
@@ -110,7 +122,7 @@ func Leave(ctx context.Context, agent *api.Client, cluster string, tokenIDs []st
 }
 
 // removeSelf reports whether the agent's own node is removed.
-func removeSelf(ctx context.Context, agent *api.Client, self string, servers []string) bool {
+func removeSelf(ctx context.Context, agent leaver, self string, servers []string) bool {
 	ctx, cancel := context.WithTimeout(ctx, removeTimeout)
 	defer cancel()
 	for {
@@ -128,17 +140,16 @@ func removeSelf(ctx context.Context, agent *api.Client, self string, servers []s
 
 // isRefused reports whether a server refuses the agent's certificate. That may be the only sign of the node's removal, because the mesh
 // usually hangs up before the node has learned of it.
-func isRefused(ctx context.Context, agent *api.Client, servers []string) bool {
-	ctx, cancel := context.WithTimeout(ctx, removeTimeout)
-	defer cancel()
-	return slices.ContainsFunc(servers, func(server string) bool {
-		_, err := agent.ListImages(ctx, server) // any request that the agent forwards will do
-		return err != nil && strings.Contains(err.Error(), "refused this node's certificate")
+func isRefused(ctx context.Context, agent leaver, servers []string) bool {
+	// Any request that the agent forwards will do.
+	answers := task.AskAll(ctx, servers, task.Bounds{Timeout: refusalTimeout}, agent.ListImages)
+	return slices.ContainsFunc(answers, func(a task.Answer[[]api.Image]) bool {
+		return a.Err != nil && strings.Contains(a.Err.Error(), "refused this node's certificate")
 	})
 }
 
 // removeNode returns when the node has lost its vote too. Removing the next server before that could cost the quorum.
-func removeNode(ctx context.Context, agent *api.Client, node string) error {
+func removeNode(ctx context.Context, agent leaver, node string) error {
 	ctx, cancel := context.WithTimeout(ctx, removeTimeout)
 	defer cancel()
 	for {
