@@ -4,6 +4,7 @@ package kubernetes
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -46,7 +47,7 @@ func (e *env) renameCNI(node, name string) {
 		e.eventually("the agent reports the plugin", func() error {
 			status := e.kubectl(e.clusterOf(node), "get", inDroverNamespace, "pods", agentPods, "--field-selector=spec.nodeName="+node,
 				`--output=jsonpath={.items[*].metadata.annotations.drover\.dev/status}`)
-			if !strings.Contains(status, `"cni":"`+name) {
+			if !regexp.MustCompile(`"cni":"` + name + `[ "]`).MatchString(status) {
 				return fmt.Errorf("its status is %s", status)
 			}
 			return nil

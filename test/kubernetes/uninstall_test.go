@@ -27,3 +27,15 @@ func TestUninstallResumesAfterTheClusterHasLeftTheMesh(t *testing.T) {
 	e.joinAsServer(west)
 	require.Equal(t, nodes, e.meshNodes())
 }
+
+func TestUninstallThatTimesOutSaysHowToResume(t *testing.T) {
+	e := newExclusiveEnv(t)
+	t.Cleanup(e.awaitAgents)
+	start := e.stop("fra", kubelab.Kubelet) // so the pod that looks for dependents never runs
+	_, err := e.tryKubectl(west, "drover", "uninstall", inDroverNamespace, "--timeout=5s")
+	requireExitCode(t, 4, err)
+	require.ErrorContains(t, err, "the uninstall did not end in 5s")
+	require.ErrorContains(t, err, "run it again to resume")
+	start()
+	e.runPod("ams", "web").migrate("--to-cluster", west)
+}
