@@ -92,6 +92,8 @@ type Report struct {
 	Listens       bool // the pod has a TCP listener
 	// Ruleset is the pod's own packet filter.
 	Ruleset ruleset.Ruleset
+	// MayFilter means that a process has CAP_NET_ADMIN or can gain it, so the pod can add rules at any time.
+	MayFilter bool
 	// MapsFiles means that a process has a mapping that can hold a lock without a descriptor.
 	MapsFiles bool
 	// Watched lists, by container, the watched files that CRIU finds only if it is given their paths.

@@ -4,6 +4,7 @@ package host
 
 import (
 	"fmt"
+	"os/exec"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -47,4 +48,28 @@ func TestAPodMovesWithItsSidecarProxy(t *testing.T) {
 		})
 		s.finish()
 	}
+}
+
+// A program that reloads its firewall has no rules for a moment, and the last scan may fall into that moment.
+func TestRulesAddedJustBeforeTheFreezeAreNotLost(t *testing.T) {
+	m := begin(t)
+	s := m.script(t, "ams", []byte(`{apiVersion: v1, kind: Pod, metadata: {name: guarded}, spec: {terminationGracePeriodSeconds: 0,
+		containers: [{name: main, image: python, command: [python3, -c, "import signal; signal.pause()"], securityContext: {capabilities: {add: [NET_ADMIN]}}}]}}`))
+	_, err := m.migrate(t.Context(), t, "ams", "guarded", "fra")
+	require.NoError(t, err)
+
+	pid := m.processes(t, "fra", s.pod.UID, "*")[0]
+	met := m.meet(t, "fra", "source.final", func() {
+		out, err := exec.CommandContext(t.Context(), "nsenter", "--net", "--target", pid, "nft", "add table inet guard").CombinedOutput()
+		assert.NoError(t, err, "%s", out)
+	})
+	_, err = m.migrate(t.Context(), t, "fra", "guarded", "ams")
+	require.True(t, met(), "%v", err)
+	require.ErrorContains(t, err, "the pod got a packet filter just before the freeze")
+	require.Equal(t, api.Aborted, api.AsError(err).Code, "%v", err)
+
+	m.awaitSettled(t, "guarded")
+	_, err = m.migrate(t.Context(), t, "fra", "guarded", "ams")
+	require.NoError(t, err)
+	s.configure("nft list table inet guard")
 }

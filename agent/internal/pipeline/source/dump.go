@@ -36,6 +36,7 @@ type dump struct {
 	shareSearch     func() (done func()) // with the file packer
 	meet            func(context.Context, sharing.Point) error
 	sockets         *sockets.Dump // nil unless the pod talks to itself
+	unfiltered      string        // the network namespace of a pod that had no packet filter at the scan, but may add one
 	parts           []*containerDump
 	images          chan migrate.Image
 	suspendPriority func() (done func())        // suspends the CPU priority of pods during Run
@@ -143,6 +144,9 @@ func (s *Source) DumpTo(ctx context.Context, p migrate.Plan, images string) (_ I
 	}
 	if d.sockets, err = s.dumpSockets(p, kinds, c, found, images); err != nil {
 		return nil, err
+	}
+	if found.MayFilter && found.Ruleset.IsZero() {
+		d.unfiltered = c.NetNS
 	}
 	if d.sockets != nil {
 		omit.peers, omit.waiting = d.sockets.Unix, d.sockets.Backlog != nil
@@ -320,6 +324,9 @@ func (d *dump) Run(ctx context.Context, onLock, onDumped func() error) (err erro
 			return err
 		}
 		d.keepClosing()
+		if d.unfiltered != "" {
+			attaching.Go(func() error { return sockets.CheckUnfiltered(d.unfiltered) })
+		}
 		attaching.Go(func() error { return d.attach(groupCtx) })
 		attaching.Go(func() error { return d.saveFiles(groupCtx) }) // CRIU takes longer for each descriptor
 		return nil

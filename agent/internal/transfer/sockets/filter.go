@@ -49,6 +49,15 @@ func (d *Dump) readFilter() error {
 	return nil
 }
 
+// CheckUnfiltered fails if a frozen pod has rules. It is for a pod that had none when the nodes checked what they can keep.
+func CheckUnfiltered(netNS string) error {
+	d := Dump{Pod: Pod{NetNS: netNS}, Filtered: true}
+	if err := d.readFilter(); err != nil || d.filter.Rules.IsZero() {
+		return err
+	}
+	return errors.New("the pod got a packet filter just before the freeze, too late to take it along; try again")
+}
+
 // list lists the pod's TCP sockets, and the tracked connections that a socket may still use.
 func (d *Dump) list() (err error) {
 	if d.tcp, err = d.listTCP(); err != nil || !d.Filtered {
