@@ -10,7 +10,9 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -132,6 +134,23 @@ func TestFaults(t *testing.T) {
 	require.True(t, err == nil && 1 <= part && part <= parts && parts <= len(cases),
 		"-fault-part=%s: write 3/8 for the third of eight parts, with at most %d in all", *faultPartFlag, len(cases))
 	runFaults(t, cases[(part-1)*len(cases)/parts:part*len(cases)/parts])
+}
+
+// Until the target has cleaned up, it refuses exec and kill in the pod. A script that has waited for the Migration must not meet that.
+func TestAMigrationWaitsForATargetThatHasLostItsConnection(t *testing.T) {
+	e := newExclusiveEnv(t)
+	r := &faultRun{env: e, faultCase: faultCase{kind: crossing, point: "target.retire"}, victim: e.startVictim(crossing)}
+	r.start()
+	resume := sync.OnceFunc(func() { r.signalAgent(r.targetNode(), "CONT"); r.paused.release() })
+	defer r.awaitAgents()
+	defer resume()
+	r.signalAgent(r.targetNode(), "STOP")
+	const pastTheLoss = 12 * time.Second // a silent connection ends after 5 s
+	for end := time.Now().Add(pastTheLoss); time.Now().Before(end); time.Sleep(time.Second) {
+		require.ErrorContains(t, r.over(), "it is Running")
+	}
+	resume()
+	r.check()
 }
 
 // runFaults pauses a move, injects a fault, and lets it go on. The pod must keep its state on one of the two nodes, unless its Pod

@@ -241,10 +241,19 @@ func (mv *Mover) abort(ctx context.Context, r record) error {
 }
 
 // awaitTarget gives the target time to clean up, so that the user finds both clusters tidy when the move reports its end.
+// A target that has the pod refuses exec and kill in it until then, so it is asked again after a lost connection. A pod that stays
+// is not kept waiting for a target that may be down.
 func (mv *Mover) awaitTarget(ctx context.Context, r record) {
 	ctx, cancel := context.WithTimeout(ctx, cleanUpTimeout)
 	defer cancel()
-	if err := (peer.Client{Node: r.TargetNode, Transport: mv.Transport}).AwaitEnd(ctx, r.Move.ID); err != nil {
+	ask := func(ctx context.Context) error {
+		return peer.Client{Node: r.TargetNode, Transport: mv.Transport}.AwaitEnd(ctx, r.Move.ID)
+	}
+	err := ask(ctx)
+	if err != nil && r.Retired {
+		err = task.Poll(ctx, retryInterval, ask)
+	}
+	if err != nil {
 		mv.Log.Info("the target has not confirmed its clean-up; it continues by itself", "move", r.Move.ID, "target", r.TargetNode, "err", err)
 	}
 }
