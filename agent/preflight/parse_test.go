@@ -79,7 +79,7 @@ func TestSocketsOfIPv6(t *testing.T) {
 		link, err := os.Readlink(fmt.Sprintf("/proc/self/fd/%d", fd))
 		require.NoError(t, err)
 		p := &process{pid: os.Getpid(), container: &container{}}
-		sc := &scanner{ends: map[uint64]socketRef{1: {p, descriptor{fd, link}}}}
+		sc := &scanner{ends: map[uint64]socketRef{1: {p, descriptor{fd, link}}}, uses: map[preserve.Kind][]*process{}}
 		require.NoError(t, sc.checkSockets(netns.None()))
 		assert.Equal(t, six, sc.report.IPv6, address)
 		require.NoError(t, errors.Join(file.Close(), listener.Close()))
