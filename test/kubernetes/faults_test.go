@@ -12,7 +12,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -145,10 +144,10 @@ func TestAMigrationWaitsForATargetThatHasLostItsConnection(t *testing.T) {
 	defer r.awaitAgents()
 	defer resume()
 	r.signalAgent(r.targetNode(), "STOP")
-	const pastTheLoss = 12 * time.Second // a silent connection ends after 5 s
-	for end := time.Now().Add(pastTheLoss); time.Now().Before(end); time.Sleep(time.Second) {
-		require.ErrorContains(t, r.over(), "it is Running")
-	}
+	const pastTheLoss = "12s" // a silent connection ends after 5 s
+	_, err := r.tryKubectl(east, "wait", "migration/"+r.migration.Name, "--for=jsonpath={.status.phase}=Succeeded", "--timeout="+pastTheLoss)
+	require.ErrorContains(t, err, "timed out")
+	require.ErrorContains(t, r.over(), "it is Running")
 	resume()
 	r.check()
 }
