@@ -165,6 +165,7 @@ def peer() -> None:
             harness.pause()
 
             filled.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 20)
+            filled.setsockopt(socket.IPPROTO_TCP, socket.TCP_WINDOW_CLAMP, 65535)  # some kernels keep the small window
             equal("bytes that the program had left to its proxy", len(read_all(filled)), size)
             equal("bytes of a closed, redirected connection", len(read_all(closed)), CLOSED_SIZE)
             equal("a connection that waited", read_all(waiting), b"outside")
