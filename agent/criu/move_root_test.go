@@ -148,6 +148,7 @@ func TestDumpStepsThatFailLeaveThePodFrozenAndWhole(t *testing.T) {
 func TestDumpNamesTheCause(t *testing.T) {
 	ways(t, func(t *testing.T, s, _ *site) {
 		c := s.start(t)
+		shell(t, "ip netns exec %s sh -c 'echo 1 >/proc/sys/net/mptcp/enabled'", s.netns()) // not every kernel's default
 		c.tell(t, "mptcp\n")
 		o := s.dump(t)
 		d, err := StartDump(limited(t), o)

@@ -47,7 +47,7 @@ func offenders() []offender {
 		{name: "io_uring", reason: "it uses io_uring", criu: "send_fds failed|Can't retrieve FDs"},
 		{name: "io_uring mapped", reason: "it uses io_uring", criu: "io_uring"},
 		{name: "asynchronous I/O", reason: "it uses asynchronous I/O on /data", criu: lost},
-		{name: "MPTCP", reason: "it has an MPTCP socket", criu: "Unsupported proto 262"},
+		{name: "MPTCP", options: options{before: enableMPTCP}, reason: "it has an MPTCP socket", criu: "Unsupported proto 262"},
 		{name: "vsock", reason: "a socket of type VSOCK", criu: "family 40"},
 		{name: "XDP", reason: "a socket of type XDP", criu: "family 44"},
 		{name: "MD5", reason: "MD5 signatures", criu: lost},
@@ -250,3 +250,8 @@ func requireSidecarSockets(t *testing.T, report preflight.Report) {
 }
 
 func itoa(n int) string { return strconv.Itoa(n) }
+
+// enableMPTCP turns MPTCP on in the pod's network. That is not every kernel's default.
+func enableMPTCP(t *testing.T, c *container) {
+	shell(t, "ip netns exec %s sh -c 'echo 1 >/proc/sys/net/mptcp/enabled'", c.pod.netns)
+}
