@@ -1,7 +1,6 @@
 package preflight
 
 import (
-	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -12,8 +11,7 @@ import (
 // checkOpenPorts notes a socket that the process could create only because a pod's sysctls let every user do so. port is its
 // local port, or 0.
 func (sc *scanner) checkOpenPorts(p *process, protocol string, port uint16) {
-	capabilities, _ := strconv.ParseUint(p.status["CapPrm"], 16, 64)
-	lowPort := port > 0 && port < 1024 && capabilities&(1<<unix.CAP_NET_BIND_SERVICE) == 0
+	lowPort := port > 0 && port < 1024 && !p.status.hasCapability("CapPrm", unix.CAP_NET_BIND_SERVICE)
 	if lowPort || strings.HasPrefix(protocol, "PING") {
 		sc.relies(p, preserve.OpenPorts)
 	}

@@ -59,6 +59,12 @@ func (s status) number(name string) int {
 	return n
 }
 
+// hasCapability reports whether a set, such as CapPrm, has a capability.
+func (s status) hasCapability(set string, capability uint) bool {
+	bits, _ := strconv.ParseUint(s[set], 16, 64)
+	return bits&(1<<capability) != 0
+}
+
 // bytes reads a field such as "RssAnon: 12 kB".
 func (s status) bytes(name string) int64 {
 	n, _ := strconv.ParseInt(strings.TrimSuffix(s[name], " kB"), 10, 64)

@@ -3,7 +3,6 @@ package preflight
 import (
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -31,8 +30,7 @@ func (sc *scanner) checkTask(p *process) error {
 	sc.report.Private[p.container.Name] += private
 	sc.report.Images += s.bytes("VmLck") // criu/mem.c, vma_entry_can_be_lazy
 	sc.report.ShadowStacks = sc.report.ShadowStacks || slices.Contains(strings.Fields(s["x86_Thread_features"]), "shstk")
-	capabilities, _ := strconv.ParseUint(s["CapBnd"], 16, 64)
-	sc.report.MayFilter = sc.report.MayFilter || capabilities&(1<<unix.CAP_NET_ADMIN) != 0
+	sc.report.MayFilter = sc.report.MayFilter || s.hasCapability("CapBnd", unix.CAP_NET_ADMIN)
 	if tracer := s.number("TracerPid"); tracer != 0 {
 		// compel/src/lib/infect.c, compel_wait_task: a process can have only one tracer, and CRIU must be that tracer.
 		sc.refuse(p, "detach the debugger", "it is traced by %s", sc.nameOf(tracer))
