@@ -38,21 +38,23 @@ func withNamespace(path string, do func(netns int) error) error {
 }
 
 // readFilter reads the rules of a frozen pod, if it may have any.
-func (d *Dump) readFilter() error {
-	if !d.Filtered {
-		return nil
+func (d *Dump) readFilter() (err error) {
+	if d.Filtered {
+		d.filter.Rules, err = readRules(d.NetNS)
 	}
-	err := withNamespace(d.NetNS, func(netns int) (err error) { d.filter.Rules, err = ruleset.Read(netns); return err })
-	if err != nil {
-		return fmt.Errorf("reading the pod's packet filter: %w", err)
-	}
-	return nil
+	return err
 }
 
-// CheckUnfiltered fails if a frozen pod has rules. It is for a pod that had none when the nodes checked what they can keep.
+func readRules(netNS string) (rules ruleset.Ruleset, err error) {
+	if err := withNamespace(netNS, func(netns int) (err error) { rules, err = ruleset.Read(netns); return err }); err != nil {
+		return rules, fmt.Errorf("reading the pod's packet filter: %w", err)
+	}
+	return rules, nil
+}
+
+// CheckUnfiltered fails if a frozen pod has rules that the last scan did not find, because the dump would leave them out.
 func CheckUnfiltered(netNS string) error {
-	d := Dump{Pod: Pod{NetNS: netNS}, Filtered: true}
-	if err := d.readFilter(); err != nil || d.filter.Rules.IsZero() {
+	if rules, err := readRules(netNS); err != nil || rules.IsZero() {
 		return err
 	}
 	return errors.New("the pod got a packet filter just before the freeze, too late to take it along; try again")
