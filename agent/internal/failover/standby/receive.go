@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/drover-mesh/drover/agent/checkpoint"
+	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/mesh/peer"
 	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
@@ -23,11 +24,7 @@ func (m *Manager) Receive(ctx context.Context, from string, r io.ReadCloser) err
 	var advancing errgroup.Group
 	end := func() {}
 	c, err := m.Checkpoints.Receive(ctx, r, func(c checkpoint.Checkpoint) error {
-		now, _ := m.State.View().Pod(c.Pod.Name)
-		if !c.Standby || now.UID != c.Pod.UID || now.Node != from || now.Epoch != c.Pod.Epoch || now.Standby == nil {
-			return fmt.Errorf("no standby of pod %s is expected from %s", c.Pod.Name, from)
-		}
-		if err := errors.Join(m.checkClaims(c, now), checkDate(c.Taken, *now.Standby, time.Now())); err != nil {
+		if err := m.expect(ctx, from, c); err != nil {
 			return err
 		}
 		end = m.incoming.add(from, c.Name, r)
@@ -58,6 +55,28 @@ func (m *Manager) Receive(ctx context.Context, from string, r io.ReadCloser) err
 		return fmt.Errorf("%w: %w", err, peer.ErrRetry)
 	}
 	return nil
+}
+
+// expect is checkExpected, but refuses only on a current view. An agent that has just started does not know the pod yet, and a
+// refusal makes the owner start over with a full standby.
+func (m *Manager) expect(ctx context.Context, from string, c checkpoint.Checkpoint) error {
+	if m.checkExpected(from, c) == nil {
+		return nil
+	}
+	mesh := cluster.Proposer{State: m.State, Log: m.Log}
+	if err := mesh.Sync(ctx, "checking a standby of pod "+c.Pod.Name); err != nil {
+		return fmt.Errorf("%w: %w", err, peer.ErrRetry)
+	}
+	return m.checkExpected(from, c)
+}
+
+// checkExpected refuses a standby that does not fit this node's view of its pod.
+func (m *Manager) checkExpected(from string, c checkpoint.Checkpoint) error {
+	now, _ := m.State.View().Pod(c.Pod.Name)
+	if !c.Standby || now.UID != c.Pod.UID || now.Node != from || now.Epoch != c.Pod.Epoch || now.Standby == nil {
+		return fmt.Errorf("no standby of pod %s is expected from %s", c.Pod.Name, from)
+	}
+	return errors.Join(m.checkClaims(c, now), checkDate(c.Taken, *now.Standby, time.Now()))
 }
 
 // checkDate refuses a standby from a clock that has jumped ahead. All later ones would have to be dated after it.
