@@ -123,8 +123,10 @@ func (r *Router) checkAddrs(uid string, addrs []netip.Addr) error {
 		return fmt.Errorf("pod %s: addresses %v: need one, or one of each family", uid, addrs)
 	}
 	for _, addr := range addrs {
-		if addr.Is6() && !HasIPv6() {
-			return fmt.Errorf("pod %s has the address %v: %w", uid, addr, ErrNoIPv6)
+		if addr.Is6() && !r.cidr6().IsValid() {
+			if err := r.CheckIPv6(); err != nil {
+				return fmt.Errorf("pod %s has the address %v: %w", uid, addr, err)
+			}
 		}
 		if err := checkPod(uid, addr, r.cfg.PodCIDR, r.cidr6()); err != nil {
 			return err

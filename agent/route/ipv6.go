@@ -2,6 +2,7 @@ package route
 
 import (
 	"errors"
+	"fmt"
 	"log/slog"
 	"net/netip"
 	"os"
@@ -16,6 +17,25 @@ var ErrNoIPv6 = errors.New("this host's kernel has no IPv6: it was booted with i
 func HasIPv6() bool {
 	_, err := os.Stat(filepath.Join(settings, "ipv6"))
 	return err == nil
+}
+
+// minMTU6 is the smallest MTU that carries IPv6 (RFC 8200, section 5). The kernel turns IPv6 off on a narrower device.
+const minMTU6 = 1280
+
+// CheckIPv6 returns why pods can't have IPv6 addresses on this host, or nil.
+func (r *Router) CheckIPv6() error {
+	if !HasIPv6() {
+		return ErrNoIPv6
+	}
+	under, err := r.underlay()
+	if err != nil {
+		return nil //nolint:nilerr // Set reports it
+	}
+	if mtu := r.podMTU(under); mtu < minMTU6 {
+		return fmt.Errorf("pods' MTU on this node is %d, and IPv6 needs %d: raise the MTU of %s to %d, or give pods the annotation drover.dev/ip-family: IPv4",
+			mtu, minMTU6, under.Attrs().Name, mtuOf(under)+minMTU6-mtu)
+	}
+	return nil
 }
 
 // withoutIPv6 returns d without its IPv6 network and addresses.

@@ -9,8 +9,8 @@ const (
 	// iproute2's rt_protos.
 	Protocol = 88
 
-	// The routing tables. Each rule's priority equals its table's number, which makes `ip rule` easier to read. The rules come
-	// after the kernel's local table (0), so that the host's own addresses win, and before main (32766).
+	// The routing tables. Each rule's priority normally equals its table's number, which makes `ip rule` easier to read. The
+	// rules come after the kernel's local table (0), so that the host's own addresses win, and before main (32766).
 	TableHere  = 8800
 	TableMesh  = 8801
 	TablePeers = 8802

@@ -17,13 +17,12 @@ func (r *Router) setOverlay(peers map[string]netip.Addr) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	mtu := mtuOf(under)
+	mtu := r.podMTU(under)
 	var want netlink.Link
 	if r.cfg.Ethernet {
 		want = &netlink.Macvlan{LinkAttrs: netlink.NewLinkAttrs(), Mode: netlink.MACVLAN_MODE_PRIVATE}
 		want.Attrs().ParentIndex = under.Attrs().Index
 	} else {
-		mtu -= overhead + r.cfg.Tunnelled
 		want = &netlink.Vxlan{LinkAttrs: netlink.NewLinkAttrs(), VxlanId: r.cfg.VNI, Port: r.cfg.Port, SrcAddr: ipOf(r.cfg.Underlay)}
 	}
 	want.Attrs().Name, want.Attrs().MTU, want.Attrs().HardwareAddr = Device, mtu, vtepMAC(r.cfg.Underlay)
@@ -69,6 +68,14 @@ func (r *Router) UnderlayMTU() (int, error) {
 		return 0, err
 	}
 	return mtuOf(link), nil
+}
+
+// podMTU is the MTU of the overlay, and of new pods.
+func (r *Router) podMTU(under netlink.Link) int {
+	if r.cfg.Ethernet {
+		return mtuOf(under)
+	}
+	return mtuOf(under) - overhead - r.cfg.Tunnelled
 }
 
 // mtuOf returns a device's MTU, capped at the largest IPv4 packet.

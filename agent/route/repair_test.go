@@ -52,7 +52,7 @@ func TestSetRepairs(t *testing.T) {
 			}
 		},
 		"rules": func(s *site) {
-			for _, rule := range s.r.rules() {
+			for _, rule := range s.r.rules(nil) {
 				require.NoError(s.t, s.nl.RuleDel(rule))
 			}
 		},

@@ -4,13 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 )
 
-// rules returns the policy routing rules for our tables. Each rule's priority is its table's number.
-func (r *Router) rules() []*netlink.Rule {
+// rules returns the policy routing rules for our tables, in the order of those. others are the rules of other programs.
+func (r *Router) rules(others []netlink.Rule) []*netlink.Rule {
 	here, mesh, peers := netlink.NewRule(), netlink.NewRule(), netlink.NewRule()
 	here.Table, here.IifName = TableHere, Device
 	mesh.Table = TableMesh
@@ -25,7 +26,7 @@ func (r *Router) rules() []*netlink.Rule {
 	all = append(all, r.anchorRules()...)
 	all = append(all, r.clusterRules()...)
 	for _, rule := range all {
-		rule.Priority, rule.Family, rule.Protocol = rule.Table, netlink.FAMILY_V4, Protocol
+		rule.Family, rule.Protocol = netlink.FAMILY_V4, Protocol
 	}
 	if r.cidr6().IsValid() {
 		for _, rule := range []netlink.Rule{*here, *mesh} {
@@ -33,19 +34,42 @@ func (r *Router) rules() []*netlink.Rule {
 			all = append(all, &rule)
 		}
 	}
+	first := firstPriority(others)
+	for _, rule := range all {
+		rule.Priority = first + rule.Table - TableHere
+	}
 	return all
+}
+
+// firstPriority returns the priority of our first rule: its table's number, unless a rule ahead of that could take pods' packets.
+// A VPN's does. No fixed number beats them all, because wg-quick has the kernel put its rules ahead of all others.
+func firstPriority(others []netlink.Rule) int {
+	const count = tableMovable - TableHere + 1
+	first, local := TableHere, 0
+	for _, rule := range others {
+		if rule.Table == unix.RT_TABLE_LOCAL && rule.Mark == 0 {
+			local = max(local, rule.Priority) // the host's own addresses must win
+		}
+	}
+	for _, rule := range others {
+		selective := !rule.Invert && (rule.Mark != 0 || rule.IifName != "" || rule.OifName != "")
+		if rule.Table != unix.RT_TABLE_UNSPEC && !selective && rule.Priority-count > local {
+			first = min(first, rule.Priority-count)
+		}
+	}
+	return first
 }
 
 // setRules adds missing rules, and removes unwanted rules that have our protocol or point to our tables.
 func (r *Router) setRules() error {
 	r.ruling.Lock()
 	defer r.ruling.Unlock()
-	have, err := r.ourRules()
+	have, others, err := r.listRules()
 	if err != nil {
 		return err
 	}
 	var errs []error
-	for _, want := range r.rules() {
+	for _, want := range r.rules(others) {
 		if i := indexRule(have, want); i >= 0 {
 			have = append(have[:i], have[i+1:]...)
 			continue
@@ -56,31 +80,32 @@ func (r *Router) setRules() error {
 }
 
 func (r *Router) removeRules() error {
-	have, err := r.ourRules()
+	have, _, err := r.listRules()
 	return errors.Join(err, r.deleteRules(have))
 }
 
-func (r *Router) ourRules() ([]netlink.Rule, error) {
-	var ours []netlink.Rule
+func (r *Router) listRules() (ours, others []netlink.Rule, _ error) {
 	for _, family := range []int{netlink.FAMILY_V4, netlink.FAMILY_V6} {
 		all, err := r.host.RuleList(family)
 		if errors.Is(err, unix.EAFNOSUPPORT) { // the family is unsupported, so it has no rules
 			continue
 		} else if err != nil {
-			return nil, fmt.Errorf("listing rules: %w", err)
+			return nil, nil, fmt.Errorf("listing rules: %w", err)
 		}
 		for _, rule := range all {
 			if rule.Protocol == Protocol || rule.Table >= TableHere && rule.Table <= TableTunnels {
 				ours = append(ours, rule)
+			} else {
+				others = append(others, rule)
 			}
 		}
 	}
-	return ours, nil
+	return ours, others, nil
 }
 
 func (r *Router) deleteRules(rules []netlink.Rule) error {
 	var errs []error
-	for _, rule := range rules {
+	for _, rule := range slices.Backward(rules) { // what remains must not overtake a rule that replaces its predecessor
 		errs = append(errs, wrap(r.host.RuleDel(&rule), "removing rule %v", rule))
 	}
 	return errors.Join(errs...)

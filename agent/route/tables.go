@@ -14,19 +14,19 @@ import (
 // Set reconciles the host's overlay, rules and routes with d and with the local pods. It writes only what differs, so it is
 // idempotent, and periodic calls repair outside changes. It may run at any time during a move, because it keeps the states set
 // by PreparePod, Hold and Divert. It applies as much as it can and returns the joined errors. An inconsistent d changes
-// nothing. If pods have IPv6 addresses, Set enables IPv6 forwarding, or ignores those addresses if the kernel lacks IPv6.
+// nothing. If pods have IPv6 addresses, Set enables IPv6 forwarding, or ignores those addresses if CheckIPv6 fails.
 func (r *Router) Set(ctx context.Context, d Desired) error {
-	if !HasIPv6() {
+	r.setting.Lock()
+	defer r.setting.Unlock()
+	if r.closed {
+		return errors.New("setting routes: the router is closed")
+	}
+	if d.PodCIDR6.IsValid() && r.CheckIPv6() != nil {
 		d = d.withoutIPv6()
 	}
 	next, err := d.index(r.cfg)
 	if err != nil {
 		return fmt.Errorf("desired routes: %w", err)
-	}
-	r.setting.Lock()
-	defer r.setting.Unlock()
-	if r.closed {
-		return errors.New("setting routes: the router is closed")
 	}
 	r.mu.Lock()
 	r.desired = next

@@ -59,7 +59,7 @@ func New(
 	}
 	checker := &admission.Checker{
 		Node: n, Driver: env.Driver, Cache: stores.Cache, Checkpoints: stores.Checkpoints, Fence: keep.Fence, Layers: stores.Layers,
-		Overlay: env.Config.Overlay, PageReceiver: carry.PageReceiver, Quota: stores.Quota, View: m.Quorum.View,
+		Overlay: env.Config.Overlay, PageReceiver: carry.PageReceiver, Quota: stores.Quota, View: m.Quorum.View, CheckIPv6: net.Router.CheckIPv6,
 	}
 	f.Restorer = &restore.Restorer{
 		Node: n, Driver: env.Driver, Backlog: host.Backlog, Fence: keep.Fence, PageReceiver: carry.PageReceiver, Pagers: carry.Pagers, Router: net.Router, Log: env.Log,

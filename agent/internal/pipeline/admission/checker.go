@@ -40,6 +40,7 @@ type Checker struct {
 	Driver       podDriver
 	Node         *node.Node
 	Cache        *storage.Cache
+	CheckIPv6    func() error
 	Checkpoints  *checkpoint.Store
 	Fence        *fencing.Enforcer
 	Layers       *volumes.Store
@@ -77,6 +78,8 @@ func (ck *Checker) Check(ctx context.Context, p migrate.Plan, f migrate.Facts) (
 	}
 	if !route.HasIPv6() {
 		out.withoutIPv6(p.Pod.Addrs(), f)
+	} else if err := ck.CheckIPv6(); err != nil && slices.ContainsFunc(p.Pod.Addrs(), netip.Addr.Is6) {
+		out.refuse("see docs/network/network.md#mtu", "the pod has an IPv6 address, but %v", err)
 	}
 	if err := out.addresses(p.Pod.Addrs()); err != nil {
 		return out.offer, err
