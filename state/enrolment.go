@@ -1,6 +1,7 @@
 package state
 
 import (
+	"net/netip"
 	"time"
 
 	"github.com/drover-mesh/drover/state/internal/table"
@@ -25,6 +26,8 @@ type Enrolment struct {
 	Token string `json:"token,omitempty"`
 	// Cluster is the Kubernetes cluster that the node must belong to, or "" if it may be any kind of node.
 	Cluster string `json:"cluster,omitempty"`
+	// Address is the node's address in [Network.NodeCIDR], if it was given one.
+	Address netip.Addr `json:"address,omitzero"`
 	// Removed means that the node was removed from the mesh. RemovedAt is the proposer's time.
 	Removed   bool      `json:"removed,omitempty"`
 	RemovedAt time.Time `json:"removedAt,omitzero"`

@@ -55,6 +55,9 @@ func (v View) admitShared(node string, k KubernetesNode) Result {
 		return refused("the pod network %s of cluster %s overlaps the mesh's own pod network %s", k.SharedCIDR, k.Cluster, v.t.podCIDR).
 			withHint("create the mesh with another mesh.podCIDR")
 	}
+	if nodes := v.t.network.NodeCIDR; slices.ContainsFunc(k.networks(), nodes.Overlaps) {
+		return refused("a pod network of cluster %s overlaps the mesh's node CIDR %s", k.Cluster, nodes).withHint("give the cluster another network")
+	}
 	for name, n := range table.All(v.t.nodes) {
 		if k.SharedCIDR.IsValid() && k.ClusterCIDRs[0].Contains(n.Addr.Addr()) {
 			return refused("the network %s for movable pods contains the address of node %s", k.ClusterCIDRs[0], name).withHint("choose another cluster.movableCIDR")

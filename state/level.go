@@ -38,9 +38,11 @@ const (
 	LevelWorkloads FeatureLevel = 9
 	// LevelSharedNetworks adds [KubernetesNode.SharedCIDR].
 	LevelSharedNetworks FeatureLevel = 10
+	// LevelNAT adds [Network.NodeCIDR], [Node.Endpoints] and [UseToken.Tunnelled].
+	LevelNAT FeatureLevel = 11
 
 	// MaxFeatureLevel is the highest level that this build understands. A command's result must never depend on it.
-	MaxFeatureLevel = LevelSharedNetworks
+	MaxFeatureLevel = LevelNAT
 )
 
 // levelMark precedes the level at the end of [Node.Version]. Agents of the first release reject unknown fields but accept any version,

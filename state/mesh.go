@@ -18,6 +18,8 @@ type SetMesh struct {
 	ID string `json:"id,omitempty"`
 	// Backend is the pod overlay. "" means VXLAN.
 	Backend Backend `json:"backend,omitempty"`
+	// NodeCIDR is [Network.NodeCIDR]. It is ignored if zero. A mesh without one adopts the first that is proposed.
+	NodeCIDR netip.Prefix `json:"nodeCIDR,omitzero"`
 }
 
 // A Backend is the overlay that carries pod traffic between nodes.
@@ -35,6 +37,13 @@ func Backends() []Backend { return []Backend{VXLAN, WireGuard, Routed} }
 
 // Kind implements [Command].
 func (SetMesh) Kind() Kind { return KindSetMesh }
+
+func (c SetMesh) requires() (FeatureLevel, string) {
+	if c.NodeCIDR.IsValid() {
+		return LevelNAT, behindNAT
+	}
+	return LevelBase, ""
+}
 
 func (c SetMesh) apply(m *Machine) Result {
 	cidr, backend, now := c.PodCIDR, cmp.Or(c.Backend, VXLAN), m.View().Backend()
@@ -60,6 +69,16 @@ func (c SetMesh) apply(m *Machine) Result {
 		if reason := checkName("ID of the mesh", c.ID); reason != "" {
 			return refused("%s", reason)
 		}
+	}
+	if n := m.View().Network(); c.NodeCIDR.IsValid() && c.NodeCIDR != n.NodeCIDR {
+		if n.NodeCIDR.IsValid() {
+			return refused("the node CIDR of this mesh is %s, not %s: set nodeCIDR in the agent's configuration to that", n.NodeCIDR, c.NodeCIDR)
+		}
+		n.NodeCIDR = c.NodeCIDR
+		if reason := m.View().checkNodeCIDR(n); reason != "" {
+			return refused("%s", reason)
+		}
+		m.t.network.NodeCIDR = c.NodeCIDR
 	}
 	if backend == VXLAN {
 		backend = ""

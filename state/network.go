@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -11,7 +12,7 @@ import (
 // maxRanges is the limit for each list of [Network].
 const maxRanges = 64
 
-// Network holds the mesh's settings for Services and outgoing traffic. All prefixes are IPv4.
+// Network holds the mesh's settings for Services, outgoing traffic and nodes behind NAT. All prefixes are IPv4.
 type Network struct {
 	// ServiceCIDR is the prefix that cluster IPs come from. Zero selects the default.
 	ServiceCIDR netip.Prefix `json:"serviceCIDR,omitzero"`
@@ -21,6 +22,9 @@ type Network struct {
 	Egress bool `json:"egress,omitempty"`
 	// NoMasquerade lists the destinations that see a pod's own address. Nil selects the default, and an empty list means none.
 	NoMasquerade []netip.Prefix `json:"noMasquerade,omitzero"`
+	// NodeCIDR is the prefix that nodes behind NAT get their addresses from. All traffic of those addresses goes through the tunnels.
+	// It is zero until it is set or needed.
+	NodeCIDR netip.Prefix `json:"nodeCIDR,omitzero"`
 }
 
 // Network returns the network settings, with defaults filled in.
@@ -63,7 +67,10 @@ type SetNetwork struct {
 // Kind implements [Command].
 func (SetNetwork) Kind() Kind { return KindSetNetwork }
 
-func (SetNetwork) requires() (FeatureLevel, string) {
+func (c SetNetwork) requires() (FeatureLevel, string) {
+	if c.Network.NodeCIDR.IsValid() {
+		return LevelNAT, "a node CIDR"
+	}
 	return LevelNetwork, "changing the network settings"
 }
 
@@ -74,7 +81,7 @@ func (c SetNetwork) apply(m *Machine) Result {
 	if reason := n.refusal(); reason != "" {
 		return refused("%s", reason)
 	}
-	if reason := m.View().checkOverlaps(n); reason != "" {
+	if reason := cmp.Or(m.View().checkOverlaps(n), m.View().checkNodeCIDRChange(n)); reason != "" {
 		return refused("%s", reason).withHint("choose a range that nothing else uses")
 	}
 	const hint = "keep that address in the range, or delete the Service first"
@@ -114,10 +121,14 @@ func (n Network) refusal() string {
 	return ""
 }
 
+func reservedRanges() []netip.Prefix {
+	return prefixes("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3")
+}
+
 // checkOverlaps returns why the ranges of n would capture traffic that is meant for something else, or "".
 func (v View) checkOverlaps(n Network) (reason string) {
 	ranges, current := n.ranges(), v.Network().ranges()
-	reserved := prefixes("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3")
+	reserved := reservedRanges()
 	for i, p := range ranges {
 		if j := slices.IndexFunc(ranges[:i], p.Overlaps); j >= 0 {
 			return fmt.Sprintf("%s overlaps %s, which Services also get addresses from", p, ranges[j])

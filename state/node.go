@@ -37,6 +37,8 @@ type Node struct {
 	CPUFlags []string `json:"cpuFlags,omitempty"`
 	// Tunnels are the node's WireGuard endpoints, oldest first: none without encryption, and two during a key rotation.
 	Tunnels []Tunnel `json:"tunnels,omitempty"`
+	// Endpoints are the IP addresses or DNS names at which hosts outside the tunnels reach the node, if not at Addr.
+	Endpoints []string `json:"endpoints,omitempty"`
 	// Configured are the labels from the node's configuration file.
 	Configured map[string]string `json:"configured,omitempty"`
 
@@ -77,6 +79,9 @@ type RegisterNode struct {
 func (RegisterNode) Kind() Kind { return KindRegisterNode }
 
 func (c RegisterNode) requires() (FeatureLevel, string) {
+	if len(c.Node.Endpoints) > 0 {
+		return LevelNAT, behindNAT
+	}
 	if c.Node.Alarmed() || c.Node.Evacuation != (Evacuation{}) {
 		return SetAlarm{}.requires()
 	}
@@ -112,7 +117,7 @@ func (c RegisterNode) apply(m *Machine) Result {
 	if reason := checkFlags(n.CPUFlags); reason != "" {
 		return refused("node %s: %s", n.Name, reason)
 	}
-	if reason := checkTunnels(n.Tunnels); reason != "" {
+	if reason := n.CheckContact(); reason != "" {
 		return refused("node %s: %s", n.Name, reason)
 	}
 	if n.Capacity.CPU < 0 || n.Capacity.Memory < 0 {
@@ -125,6 +130,9 @@ func (c RegisterNode) apply(m *Machine) Result {
 		return r
 	}
 	if r := m.View().admitAddresses(n); !r.OK {
+		return r
+	}
+	if r := m.View().admitNAT(n); !r.OK {
 		return r
 	}
 	n.Capacity = m.believedCapacity(n)

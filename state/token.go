@@ -154,12 +154,17 @@ type UseToken struct {
 	At time.Time `json:"at"`
 	// FeatureLevel is the highest level that the joining host supports. It must be 0 while the mesh is below [LevelUpgrades].
 	FeatureLevel FeatureLevel `json:"featureLevel,omitempty"`
+	// Tunnelled asks for an [Enrolment.Address].
+	Tunnelled bool `json:"tunnelled,omitempty"`
 }
 
 // Kind implements [Command].
 func (UseToken) Kind() Kind { return KindUseToken }
 
 func (c UseToken) requires() (FeatureLevel, string) {
+	if c.Tunnelled {
+		return LevelNAT, behindNAT
+	}
 	if c.FeatureLevel != 0 {
 		return LevelUpgrades, "checking the feature level of a joining host"
 	}
@@ -197,7 +202,7 @@ func (c UseToken) apply(m *Machine) Result {
 	}
 	e, enrolled := table.Get(m.t.enrolments, c.Node)
 	if enrolled && !e.Removed && e.Key == c.Key && t.usedBy(c.Node, c.Key) {
-		return m.enrolled(c.Node)
+		return c.enrol(m, e)
 	}
 	if reason := c.checkUsable(t); reason != "" {
 		return refused("%s", reason).withHint(newTokenHint)
@@ -210,9 +215,21 @@ func (c UseToken) apply(m *Machine) Result {
 		return refused("the mesh has a node %s already", c.Node).
 			withHint("choose another name with --node; or, if that host is gone for good: drover node rm " + c.Node)
 	}
-	t.Used = append(slices.Clone(t.Used), TokenUse{Node: c.Node, Key: c.Key, At: canonicalTime(c.At)})
-	m.putToken(t)
-	m.putEnrolment(Enrolment{Node: c.Node, Generation: e.Generation + 1, Key: c.Key, Server: t.Server, Token: t.ID, Cluster: m.invitingCluster(t)})
+	r := c.enrol(m, Enrolment{Node: c.Node, Generation: e.Generation + 1, Key: c.Key, Server: t.Server, Token: t.ID, Cluster: m.invitingCluster(t)})
+	if r.OK {
+		t.Used = append(slices.Clone(t.Used), TokenUse{Node: c.Node, Key: c.Key, At: canonicalTime(c.At)})
+		m.putToken(t)
+	}
+	return r
+}
+
+func (c UseToken) enrol(m *Machine, e Enrolment) Result {
+	if c.Tunnelled {
+		if r := m.giveAddress(&e); !r.OK {
+			return r
+		}
+	}
+	m.putEnrolment(e)
 	return m.enrolled(c.Node)
 }
 

@@ -17,6 +17,9 @@ func mayConfirmMesh(v state.View, _ string, c state.SetMesh) error {
 	if !v.PodCIDR().IsValid() || c.ID != "" && v.MeshID() == "" || c.PodCIDR6.IsValid() && !v.PodCIDR6().IsValid() {
 		return errors.New("only a server can give the mesh a pod CIDR: set it in a server's configuration first")
 	}
+	if c.NodeCIDR.IsValid() && !v.Network().NodeCIDR.IsValid() {
+		return errors.New("only a server can give the mesh a node CIDR: set it in a server's configuration first")
+	}
 	return nil
 }
 
