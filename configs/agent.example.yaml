@@ -17,6 +17,11 @@ gossip: 192.0.2.10:7946
 # Gossip addresses of any peers, to find the others through. The same list may stand on each node.
 join: [198.51.100.10:7946, 203.0.113.10:7946]
 
+# For NAT, which needs the overlay wireguard. drover mesh init and join set these; see docs/network/nat.md.
+endpoints: []     # public addresses or DNS names of this host
+nodeCIDR: ""      # the mesh's network for nodes behind NAT
+joinEndpoints: [] # reachable nodes, as HOST:PORT
+
 # Whether this node is a server, which keeps the mesh's log and votes, or plain, which asks the servers.
 # Default: server if servers names the node, else plain.
 role: server
@@ -152,6 +157,9 @@ backup:
 
 # Most that migrations may send: bits a second, such as 800kbit, 100mbit or 2.5gbit. "" is unlimited.
 bulkRate: ""
+
+# The same for what this node relays between nodes behind NAT.
+relayRate: ""
 
 log:
   level: info # debug, info, warn or error

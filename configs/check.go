@@ -54,6 +54,7 @@ func (c *Config) check(doc *document) {
 		"only a node that creates a mesh alone can set it; run drover mesh trust strict instead")
 	k.labels(c.Labels)
 	k.podCIDR(c)
+	k.nat(c)
 	k.assert(c.Overlay.VNI > 0 && c.Overlay.VNI < 1<<24, "overlay.vni", "%d is no network identifier", c.Overlay.VNI)
 	k.oneOf("overlay.backend", string(c.Overlay.Backend), names(state.Backends())...)
 	k.assert(c.Overlay.Port > 0 || doc.places["overlay.port"].Line == 0, "overlay.port", "0 is no port")

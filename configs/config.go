@@ -31,6 +31,12 @@ type Config struct {
 	Gossip netip.AddrPort `yaml:"gossip" want:"the IP address and port that peers reach, such as 10.77.1.1:7946"`
 	// Join is a list of peers through which to find the mesh. Every node can have the same list.
 	Join []netip.AddrPort `yaml:"join" want:"gossip addresses of peers, such as [10.77.2.1:7946]"`
+	// Endpoints is the public addresses or DNS names of a node that is reached through 1:1 NAT or over IPv6. The ports stay the same.
+	Endpoints []string `yaml:"endpoints" want:"at most 4 IP addresses or DNS names, such as [203.0.113.7]"`
+	// NodeCIDR is the mesh's network for nodes behind NAT. If it contains `address`, the agent gives the host that address.
+	NodeCIDR netip.Prefix `yaml:"nodeCIDR" want:"an IPv4 network of /16 to /28, such as 10.86.0.0/20; \"\" is none"`
+	// JoinEndpoints is where the node asks for the keys of the tunnels, if it has none that work.
+	JoinEndpoints []string `yaml:"joinEndpoints" want:"at most 16 hosts with ports, such as [\"203.0.113.7:7400\"]"`
 	// Role is whether the node stores the Raft log and votes. It defaults to `server` if `servers` names the node, and otherwise
 	// to `plain`.
 	Role Role `yaml:"role" want:"server or plain"`
@@ -91,7 +97,9 @@ type Config struct {
 	// BulkRate is the bandwidth limit for all moves, standbys and image copies from this node. Control and Raft traffic is not
 	// limited. A low limit makes downtime longer.
 	BulkRate Rate `yaml:"bulkRate" want:"a rate such as 800kbit, 100mbit or 2.5gbit; \"\" is unlimited"`
-	Log      Log  `yaml:"log"`
+	// RelayRate is the bandwidth limit for what this node relays between nodes behind NAT. Small packets always pass.
+	RelayRate Rate `yaml:"relayRate" want:"a rate such as 800kbit, 100mbit or 2.5gbit; \"\" is unlimited"`
+	Log       Log  `yaml:"log"`
 
 	Offline Offline `yaml:"offline"`
 	Metrics Metrics `yaml:"metrics"`
@@ -332,6 +340,9 @@ func Parse(name string, data []byte) (Config, error) {
 	c.derive()
 	return c, nil
 }
+
+// Tunnelled reports whether the node's address exists only inside the tunnels.
+func (c Config) Tunnelled() bool { return c.NodeCIDR.Contains(c.Address.Addr()) }
 
 // gossipPort is memberlist's own default.
 const gossipPort = 7946

@@ -112,7 +112,7 @@ func TestErrorShowsLineAndValidFields(t *testing.T) {
 agent.yaml:3:1: unknown field "adddress"; did you mean "address"?
     3 | adddress: 10.77.1.1:7400
       | ^
-  valid: node, site, address, gossip, join, role, servers, trust, deadServerAfter, lease, trafficWindow, podCIDR, podCIDR6, overlay, gateway, bgp, neighbors, labels, identity, stateDir, runDir, socket, cgroupDriver, cgroupParent, pageStore, diskLimit, keepLimit, registries, rebalance, health, backup, bulkRate, log, offline, metrics, drills`)
+  valid: node, site, address, gossip, join, endpoints, nodeCIDR, joinEndpoints, role, servers, trust, deadServerAfter, lease, trafficWindow, podCIDR, podCIDR6, overlay, gateway, bgp, neighbors, labels, identity, stateDir, runDir, socket, cgroupDriver, cgroupParent, pageStore, diskLimit, keepLimit, registries, rebalance, health, backup, bulkRate, relayRate, log, offline, metrics, drills`)
 
 	_, err = Parse("agent.yaml", []byte(minimal+"log: {level: inof}\n"))
 	require.EqualError(t, err, `agent.yaml:4:14: log.level: "inof" is not valid; did you mean "info"?

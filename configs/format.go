@@ -29,6 +29,15 @@ func (c Config) Format() []byte {
 	if len(c.Join) > 0 {
 		line("join", list(c.Join, addrPort))
 	}
+	if len(c.Endpoints) > 0 {
+		line("endpoints", list(c.Endpoints, text))
+	}
+	if c.NodeCIDR.IsValid() {
+		line("nodeCIDR", c.NodeCIDR.String())
+	}
+	if len(c.JoinEndpoints) > 0 {
+		line("joinEndpoints", list(c.JoinEndpoints, text))
+	}
 	if len(c.Servers) > 0 {
 		line("servers", list(c.Servers, text))
 	} else if c.Role != "" {
@@ -105,6 +114,7 @@ func (c Config) Format() []byte {
 		line("backup", b.format())
 	}
 	unless("", "bulkRate", c.BulkRate.String())
+	unless("", "relayRate", c.RelayRate.String())
 	if c.Log != d.Log {
 		line("log", fmt.Sprintf("{level: %s, format: %s}", c.Log.Level, c.Log.Format))
 	}

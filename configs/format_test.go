@@ -14,6 +14,9 @@ site: "no"
 address: 10.77.1.1:1
 gossip: 10.77.1.2:2
 join: [10.77.2.1:7946]
+endpoints: [203.0.113.7, "2001:db8::7", example.org]
+nodeCIDR: 10.86.0.0/20
+joinEndpoints: ["[2001:db8::8]:7400", "ams:1"]
 servers: ["1", "true", x-1]
 deadServerAfter: 1h30m
 lease: 20s
@@ -44,6 +47,7 @@ rebalance: {auto: false, sustain: 1m, cooldown: 1h, movesPerHour: 3, bytesPerHou
 health: {watch: false, hook: /x/hook, hookEvery: 1m, drainWithin: 1h, maxPercent: 0}
 backup: {dir: /srv/backups, recipients: [age1qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq], every: 1h, keep: 3}
 bulkRate: 2.5gbit
+relayRate: 20mbit
 log: {level: debug, format: json}
 diskLimit: 100GiB
 keepLimit: 1.5GiB
