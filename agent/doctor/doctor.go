@@ -58,6 +58,7 @@ type Config struct {
 	InnerPort   uint16       // of VXLAN inside WireGuard; 0 for the default
 	PodCIDR     netip.Prefix // IPv4 addresses of pods; invalid if they aren't known
 	PodCIDR6    netip.Prefix // IPv6 addresses of pods; invalid if they have none
+	NodeCIDR    netip.Prefix // addresses of nodes behind NAT; invalid if the configuration has none
 	Systemd     bool         // systemd creates the cgroups of pods
 	Kubernetes  bool         // the host is a Kubernetes node, which needs no conmon and no systemd unit
 	Installer   string       // command that installs the programs that are missing or too old

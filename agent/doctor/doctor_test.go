@@ -189,6 +189,10 @@ func TestEachFlawIsFound(t *testing.T) {
 		{"swapping", h.set("/proc/meminfo", "SwapTotal: 2000000 kB\nSwapFree: 1000000 kB"), "swap", Warn, "977 MiB in use"},
 		{"more free than there is", h.set("/proc/meminfo", "SwapTotal: 0 kB\nSwapFree: 7 kB"), "swap", OK, "none"},
 		{"narrow network", func() { h.device.MTU = 1300 }, "mtu", Warn, "1300 on eth0, 1250 for pods"},
+		{"too narrow for IPv6", func() {
+			h.device.MTU, cfg.PodCIDR6 = 1280, netip.MustParsePrefix("fd00:10:88::/64")
+			h.set("/proc/sys/net/ipv6/conf/all/forwarding", "0")()
+		}, "mtu", Fail, "1280 on eth0, 1230 for pods"},
 		{"jumbo frames", func() { h.device.MTU = 9000 }, "mtu", OK, "8950 for pods"},
 		{"encrypted", func() { cfg.Overlay = state.WireGuard }, "wireguard", OK, "in the kernel"},
 		{"encrypted by a process", func() { cfg.Overlay = state.WireGuard; h.without(WireGuard, errors.New("this kernel lacks it"))() }, "wireguard", Warn, "runs in user space"},

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 
 	"github.com/drover-mesh/drover/state"
 )
@@ -49,6 +50,9 @@ func checkWireGuard(host Host, cfg Config) Finding {
 
 func checkMTU(host Host, cfg Config) []Finding {
 	const why = "pod traffic is encapsulated in this network; nodes should have the same MTU, because a connection keeps its packet size across a move"
+	if cfg.NodeCIDR.Contains(cfg.Address) {
+		return checkTunnelledMTU(host)
+	}
 	device, err := host.Device(cfg.Address)
 	if err != nil {
 		fix := "ip addr # then correct \"address\" in the agent's configuration"
@@ -64,10 +68,30 @@ func checkMTU(host Host, cfg Config) []Finding {
 	if cfg.Overlay == state.WireGuard {
 		inner -= wireguardBytes
 	}
+	if cfg.NodeCIDR.IsValid() {
+		inner = min(inner, minMTU)
+	}
 	f := Finding{Check: "mtu", Level: OK, Found: fmt.Sprintf("%d on %s, %d for pods", device.MTU, device.Name, inner), Why: why}
-	if inner < minMTU {
-		f.Level = Warn
+	switch {
+	case inner < minMTU && cfg.PodCIDR6.IsValid():
+		f.Level, f.Why = Fail, fmt.Sprintf("pods have IPv6 addresses (podCIDR6), and IPv6 needs an MTU of %d", minMTU)
+		f.Cure = fmt.Sprintf("ip link set %s mtu %d # if the network carries that; otherwise use a mesh without --pod-cidr6", device.Name, device.MTU+minMTU-inner)
+	case inner < minMTU:
+		f.Level, f.Why = Warn, "pods' packets are too small for IPv6, which this mesh does not use, and for QUIC"
 		f.Cure = fmt.Sprintf("ip link set %s mtu 1500 # if the underlying network supports it", device.Name)
+	}
+	return []Finding{f}
+}
+
+// checkTunnelledMTU is for a node behind NAT, whose pods have the least MTU on any link.
+func checkTunnelledMTU(host Host) []Finding {
+	const need = minMTU + vxlanBytes + wireguardBytes + 8 // with a relay's header
+	f := Finding{Check: "mtu", Level: OK, Found: fmt.Sprint(minMTU, " for pods"), Why: fmt.Sprintf("below %d, pods' packets travel in fragments, which some routers drop", need)}
+	if device, err := host.Device(netip.Addr{}); err == nil {
+		f.Found = fmt.Sprintf("%d on %s, %s", device.MTU, device.Name, f.Found)
+		if device.MTU < need {
+			f.Level, f.Cure = Warn, fmt.Sprintf("ip link set %s mtu 1500 # if the underlying network supports it", device.Name)
+		}
 	}
 	return []Finding{f}
 }

@@ -22,5 +22,13 @@ func checkPodNetwork(_ context.Context, host Host, cfg Config) []Finding {
 		}
 		findings = append(findings, findingFor("pod network", why, pods.String(), err, cfg.conflictLevel(), fix))
 	}
+	if nodes := cfg.NodeCIDR; nodes.IsValid() {
+		used, err := host.Uses(nodes)
+		if err == nil && used != "" {
+			err = fmt.Errorf("the host has %s in %s", used, nodes)
+		}
+		findings = append(findings, findingFor("node network", "the host sends everything for these addresses into the tunnels", nodes.String(), err, Fail,
+			"renumber that network # or, before any node behind NAT has joined: drover mesh network --node-cidr CIDR"))
+	}
 	return findings
 }

@@ -53,3 +53,9 @@ func (Real) Refuses(pods netip.Prefix) (string, error) {
 	v, err := firewall.Judge(pods)
 	return v.Chain, explain(err)
 }
+
+// drops implements directedFirewall.
+func (Real) drops(pods netip.Prefix, d firewall.Direction) (string, error) {
+	chain, err := firewall.Drops(pods, d)
+	return chain, explain(err)
+}

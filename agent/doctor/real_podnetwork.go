@@ -11,8 +11,11 @@ import (
 	"github.com/drover-mesh/drover/internal/firewall"
 )
 
-// protocol marks drover's routes (agent/route/numbers.go).
-const protocol = 88
+// These mark drover's routes and its address (package route).
+const (
+	protocol = 88
+	ownLabel = "lo:drover"
+)
 
 // Uses implements Host.
 func (Real) Uses(pods netip.Prefix) (string, error) {
@@ -33,7 +36,7 @@ func (Real) Uses(pods netip.Prefix) (string, error) {
 		return "", fmt.Errorf("listing addresses: %w", err)
 	}
 	for _, a := range addresses {
-		if device := devices[a.LinkIndex]; !firewall.IsMeshDevice(device) && pods.Contains(prefixOf(a.IPNet).Addr()) {
+		if device := devices[a.LinkIndex]; !firewall.IsMeshDevice(device) && a.Label != ownLabel && pods.Contains(prefixOf(a.IPNet).Addr()) {
 			return fmt.Sprintf("the address %v of %s", a.IPNet, device), nil
 		}
 	}

@@ -24,7 +24,7 @@ func newDoctorCommand() *cobra.Command {
 		Short:   "Check that this host can run and move pods",
 		Example: "  drover doctor\n  drover doctor --config /etc/drover/agent.yaml --output json",
 		Long: `Checks this host's kernel, CRIU, container runtime, cgroups, settings and free space, and prints a fix for each
-problem. It changes nothing. Each check has a level:
+problem. If the agent runs, it also pings pods on other nodes. It changes nothing. Each check has a level:
 
   ok     nothing to do
   warn   moves work, but something is slower or unavailable
@@ -38,11 +38,14 @@ The exit code is 6 if a check fails.`,
 			if err := ui.CheckFormat(output); err != nil {
 				return err
 			}
-			settings, err := doctorConfig(cmd.Context(), file)
+			settings, socket, err := doctorConfig(cmd.Context(), file)
 			if err != nil {
 				return err
 			}
 			report := doctor.Examine(cmd.Context(), doctor.Real{}, settings)
+			if socket != "" && !settings.Kubernetes { // kubectl drover doctor makes a test move
+				report.Findings = append(report.Findings, pingPods(cmd.Context(), socket)...)
+			}
 			return presentReport(cmd.OutOrStdout(), report, output)
 		},
 	}
@@ -50,21 +53,21 @@ The exit code is 6 if a check fails.`,
 	return cmd
 }
 
-// doctorConfig returns the settings that the agent would use with file. The default file may be missing. If it is invalid, that
-// becomes a finding instead of an error.
-func doctorConfig(ctx context.Context, file string) (doctor.Config, error) {
+// doctorConfig returns the settings that the agent would use with file, and its socket. The default file may be missing. If it is
+// invalid, that becomes a finding instead of an error.
+func doctorConfig(ctx context.Context, file string) (doctor.Config, string, error) {
 	config, err, invalid := configs.Default(), error(nil), error(nil)
 	_, statErr := os.Stat(install.AgentConfig)
 	onKubernetes := statErr == nil && (file == "" || file == install.AgentConfig)
 	if onKubernetes { // check the CRIU and runc that the node's agent uses
 		file = install.AgentConfig
 		if err := os.Setenv("PATH", shim.BinDir+":"+os.Getenv("PATH")); err != nil {
-			return doctor.Config{}, err
+			return doctor.Config{}, "", err
 		}
 	}
 	if file != "" {
 		if config, err = configs.Load(file); err != nil {
-			return doctor.Config{}, err
+			return doctor.Config{}, "", err
 		}
 	} else if _, err := os.Stat(unitConfig); err == nil {
 		file = unitConfig
@@ -78,7 +81,7 @@ func doctorConfig(ctx context.Context, file string) (doctor.Config, error) {
 		settings.Installer, settings.PatchedCRIU = "apt install runc conmon util-linux", installCRIU(packagedDeps)
 	}
 	askAgent(ctx, config.Socket, &settings)
-	return settings, nil
+	return settings, config.Socket, nil
 }
 
 // askAgent adds what only a running agent has measured. A host need not have one.
@@ -101,7 +104,7 @@ func askAgent(ctx context.Context, socket string, settings *doctor.Config) {
 func hostSettings(c configs.Config) doctor.Config {
 	return doctor.Config{
 		StateDir: c.StateDir, RunDir: c.RunDir, Address: c.Address.Addr(), Overlay: c.Overlay.Backend, OverlayPort: c.Overlay.Port, InnerPort: c.Overlay.InnerPort,
-		PodCIDR: c.PodCIDR, PodCIDR6: c.PodCIDR6, Systemd: c.CgroupDriver == configs.Systemd,
+		PodCIDR: c.PodCIDR, PodCIDR6: c.PodCIDR6, NodeCIDR: c.NodeCIDR, Systemd: c.CgroupDriver == configs.Systemd,
 	}
 }
 

@@ -21,22 +21,48 @@ type Verdict struct {
 
 // Judge reads the rules of nft and iptables-nft, but not those of iptables-legacy. It prefers a certain verdict.
 func Judge(pods netip.Prefix) (v Verdict, err error) {
-	conn, err := nftables.New()
+	f, err := open(pods)
 	if err != nil {
-		return v, fmt.Errorf("connecting to nftables: %w", err)
+		return v, err
 	}
-	chains, err := conn.ListChains()
-	if err != nil {
-		return v, fmt.Errorf("listing the nftables chains: %w", err)
-	}
-	for _, lenient := range []bool{false, true} {
-		chain, err := firewall{conn: conn, chains: chains, pods: pods, lenient: lenient}.refusingChain()
+	for _, f.lenient = range []bool{false, true} {
+		chain, err := f.refusingChain()
 		if err != nil || chain == "" {
 			return v, err
 		}
-		v = Verdict{Chain: chain, Certain: lenient}
+		v = Verdict{Chain: chain, Certain: f.lenient}
 	}
 	return v, nil
+}
+
+// A Direction is a kind of connection between pods and other hosts.
+type Direction string
+
+// The directions.
+const (
+	ToPods   Direction = "to"
+	FromPods Direction = "from"
+)
+
+// Drops names a base chain that has no rule for one direction, or returns "". Traffic among pods may still pass there.
+func Drops(pods netip.Prefix, d Direction) (chain string, err error) {
+	f, err := open(pods)
+	if err != nil {
+		return "", err
+	}
+	f.only = d
+	return f.refusingChain()
+}
+
+func open(pods netip.Prefix) (f firewall, err error) {
+	f.pods = pods
+	if f.conn, err = nftables.New(); err != nil {
+		return f, fmt.Errorf("connecting to nftables: %w", err)
+	}
+	if f.chains, err = f.conn.ListChains(); err != nil {
+		return f, fmt.Errorf("listing the nftables chains: %w", err)
+	}
+	return f, nil
 }
 
 // IsMeshDevice reports whether a device has one of the names that agent/route and agent/tunnel use.
@@ -52,7 +78,8 @@ type firewall struct {
 	conn    *nftables.Conn
 	chains  []*nftables.Chain
 	pods    netip.Prefix
-	lenient bool // rules that can't be judged count as rules for pods
+	lenient bool      // rules that can't be judged count as rules for pods
+	only    Direction // "" for either
 }
 
 func (f firewall) refusingChain() (string, error) {
@@ -97,6 +124,9 @@ func (f firewall) accepts(c *nftables.Chain, concerned bool, above []string) (bo
 		return false, err
 	}
 	for _, r := range rules {
+		if r.opposite {
+			continue
+		}
 		concerned := r.pods || r.all && concerned
 		if r.accepts && concerned {
 			return true, nil
@@ -117,6 +147,7 @@ func (f firewall) accepts(c *nftables.Chain, concerned bool, above []string) (bo
 // rule summarises an nftables rule.
 type rule struct {
 	pods             bool // it matches pod addresses or devices
+	opposite         bool // it matches no connection in the direction that is asked for
 	all              bool // it matches every packet
 	accepts, refuses bool
 	next             string // the chain that it jumps to
@@ -163,9 +194,11 @@ func (f firewall) read(parts []expr.Any) rule {
 		case *expr.Bitwise:
 			mask = e.Mask
 		case *expr.Cmp:
-			r.pods = r.pods || e.Op == expr.CmpOpEq && f.concerns(loaded, mask, e.Data)
+			if e.Op == expr.CmpOpEq && f.concerns(loaded, mask, e.Data) {
+				r.pods, r.opposite = true, r.opposite || !f.asksFor(loaded, e.Data)
+			}
 		case *expr.Lookup, *expr.Range: // the set or range may include pods
-			r.pods = r.pods || isAddress(loaded)
+			r.pods = r.pods || isAddress(loaded) && f.asksFor(loaded, nil)
 		}
 		r.all = false
 	}
@@ -216,6 +249,18 @@ func (f firewall) concerns(loaded expr.Any, mask, value []byte) bool {
 	var network [4]byte
 	copy(network[:], value)
 	return netip.PrefixFrom(netip.AddrFrom4(network), bits).Overlaps(f.pods)
+}
+
+// asksFor reports whether a match of pod traffic is in the direction that is asked for. What comes from the overlay goes to a pod.
+func (f firewall) asksFor(loaded expr.Any, value []byte) bool {
+	var from bool
+	switch e := loaded.(type) {
+	case *expr.Payload:
+		from = e.Offset == 12
+	case *expr.Meta:
+		from = (e.Key == expr.MetaKeyIIFNAME) == strings.HasPrefix(string(value), "drv")
+	}
+	return f.only == "" || from == (f.only == FromPods)
 }
 
 // isAddress reports whether the operand is the source or destination of an IPv4 header (RFC 791, section 3.1).

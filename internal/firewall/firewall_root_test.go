@@ -72,3 +72,30 @@ func TestARuleThatMayAdmitPodsRefusesNoMove(t *testing.T) {
 		require.Equal(t, Verdict{Chain: "inet f f"}, judgeAfter(t, "nft", table), rule)
 	}
 }
+
+func TestFirewallThatAcceptsOneDirection(t *testing.T) {
+	for rules, want := range map[string][]Direction{
+		`ip saddr 10.88.0.0/16 accept`:                                     {ToPods},
+		`ip daddr 10.88.0.0/16 accept`:                                     {FromPods},
+		`ip saddr 10.88.0.0/16 accept; ip daddr 10.88.0.0/16 accept`:       nil,
+		`ip saddr 10.88.0.0/16 ip daddr 10.88.0.0/16 accept`:               {ToPods, FromPods},
+		`ip saddr 10.88.0.0/16 jump zone`:                                  {ToPods},
+		`iifname "drv*" accept`:                                            {ToPods},
+		`iifname "drv*" accept; iifname "drover-vx" oifname "drv*" accept`: nil,
+		`ip daddr { 10.1.0.0/16, 10.88.0.0/16 } accept`:                    {FromPods},
+	} {
+		t.Run(rules, func(t *testing.T) {
+			const zone = "chain zone { ip daddr 10.88.0.0/16 accept; accept; }; "
+			require.Zero(t, judgeAfter(t, "nft", "table inet f { "+zone+"chain f { type filter hook forward priority 0; policy drop; "+rules+"; }; }"))
+			var dropped []Direction
+			for _, d := range []Direction{ToPods, FromPods} {
+				chain, err := Drops(netip.MustParsePrefix("10.88.0.0/16"), d)
+				require.NoError(t, err)
+				if chain != "" {
+					dropped = append(dropped, d)
+				}
+			}
+			require.Equal(t, want, dropped)
+		})
+	}
+}
