@@ -71,8 +71,8 @@ func (d *device) Read(bufs [][]byte, sizes []int, offset int) (int, error) {
 		sizes[0] = copy(bufs[0][offset:], packet)
 		return 1, nil
 	}
-	if kind != unix.VIRTIO_NET_HDR_GSO_TCPV4|gsoTunnelIPv4 {
-		return 0, nil // only VXLAN is routed to this device
+	if kind&^gsoTunnelIPv4 != unix.VIRTIO_NET_HDR_GSO_TCPV4 {
+		return 0, nil // the device has offered nothing else
 	}
 	return cut(packet, int(size), bufs, sizes, offset), nil
 }

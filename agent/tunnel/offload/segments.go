@@ -33,17 +33,31 @@ func parts(p []byte) (tcp, data int) {
 	return tcp, data
 }
 
+// bareParts is parts for TCP outside VXLAN, which hosts send to nodes behind NAT.
+func bareParts(p []byte) (tcp, data int) {
+	if len(p) < ipv4+20 || p[0] != 0x45 || p[9] != unix.IPPROTO_TCP || fragment(p) {
+		return 0, 0
+	}
+	if data = ipv4 + int(p[ipv4+12]>>4)*4; data < ipv4+20 || data > len(p) {
+		return 0, 0
+	}
+	return ipv4, data
+}
+
 func fragment(ip []byte) bool { return binary.BigEndian.Uint16(ip[6:])&0x3fff != 0 }
 
 // cut splits a large packet into segments with size bytes of payload each, and returns their number. A packet that it cannot
 // split correctly would be lost anyway.
 func cut(in []byte, size int, bufs [][]byte, sizes []int, offset int) int {
 	tcp, data := parts(in)
+	if tcp == 0 {
+		tcp, data = bareParts(in)
+	}
 	if tcp == 0 || size == 0 {
 		return 0
 	}
-	number, be := binary.BigEndian.Uint32(in[tcp+4:]), binary.BigEndian
-	ids := [2]uint16{be.Uint16(in[4:]), be.Uint16(in[outer+4:])}
+	number, be, inner := binary.BigEndian.Uint32(in[tcp+4:]), binary.BigEndian, tcp-ipv4
+	ids := [2]uint16{be.Uint16(in[4:]), be.Uint16(in[inner+4:])}
 	n := 0
 	for at := data; at < len(in) && n < len(bufs); n++ {
 		end := min(at+size, len(in))
@@ -51,14 +65,18 @@ func cut(in []byte, size int, bufs [][]byte, sizes []int, offset int) int {
 		copy(out, in[:data])
 		copy(out[data:], in[at:end])
 		be.PutUint16(out[4:], ids[0]+uint16(n))
-		be.PutUint16(out[outer+4:], ids[1]+uint16(n))
-		setLengths(out, len(out))
+		be.PutUint16(out[inner+4:], ids[1]+uint16(n))
+		if inner == 0 {
+			setLength(out, len(out))
+		} else {
+			setLengths(out, len(out))
+		}
 		be.PutUint32(out[tcp+4:], number+uint32(at-data))
 		if end < len(in) {
 			out[tcp+flagsAt] &^= fin | psh
 		}
 		be.PutUint16(out[tcp+checksumAt:], 0)
-		be.PutUint16(out[tcp+checksumAt:], ^fold(sum(out[tcp:], pseudo(out[outer:]))))
+		be.PutUint16(out[tcp+checksumAt:], ^fold(sum(out[tcp:], pseudo(out[inner:]))))
 		sizes[n], at = len(out), end
 	}
 	return n
@@ -67,13 +85,15 @@ func cut(in []byte, size int, bufs [][]byte, sizes []int, offset int) int {
 // setLengths writes a packet's length into its headers. It sets the UDP checksum to 0, meaning none: the payload has its own
 // checksum, and the tunnel protects integrity.
 func setLengths(p []byte, length int) {
-	for _, at := range [...]int{0, outer} {
-		ip := p[at : at+ipv4]
-		binary.BigEndian.PutUint16(ip[2:], uint16(length-at))
-		binary.BigEndian.PutUint16(ip[10:], 0)
-		binary.BigEndian.PutUint16(ip[10:], ^fold(sum(ip, 0)))
-	}
+	setLength(p, length)
+	setLength(p[outer:], length-outer)
 	binary.BigEndian.PutUint32(p[ipv4+4:], uint32(length-ipv4)<<16)
+}
+
+func setLength(ip []byte, length int) {
+	binary.BigEndian.PutUint16(ip[2:], uint16(length))
+	binary.BigEndian.PutUint16(ip[10:], 0)
+	binary.BigEndian.PutUint16(ip[10:], ^fold(sum(ip[:ipv4], 0)))
 }
 
 // maxJoined is the largest size of a coalesced packet, limited by IPv4's 16-bit length field.

@@ -77,6 +77,22 @@ func TestCutAndJoin(t *testing.T) {
 	}
 }
 
+func TestTCPOutsideVXLANIsCut(t *testing.T) {
+	whole := packet(5000)[outer:]
+	bufs, sizes := [][]byte{make([]byte, 2000), make([]byte, 2000), make([]byte, 2000), make([]byte, 2000)}, make([]int, 4)
+	require.Equal(t, 4, cut(bytes.Clone(whole), 1338, bufs, sizes, 0))
+	var data []byte
+	for i, size := range sizes {
+		p := bufs[i][:size]
+		require.Equal(t, uint16(0xffff), slowSum(p[:ipv4], 0), "IPv4")
+		require.Equal(t, uint16(0xffff), slowSum(p[ipv4:], uint32(fold(pseudo(p)))), "TCP")
+		require.Equal(t, size, int(binary.BigEndian.Uint16(p[2:])))
+		require.Equal(t, binary.BigEndian.Uint32(whole[ipv4+4:])+uint32(len(data)), binary.BigEndian.Uint32(p[ipv4+4:]))
+		data = append(data, p[ipv4+32:]...)
+	}
+	require.Equal(t, whole[ipv4+32:], data)
+}
+
 func TestWhatIsNotJoined(t *testing.T) {
 	for name, change := range map[string]func(p []byte){
 		"damaged":          func(p []byte) { p[len(p)-1]++ },
