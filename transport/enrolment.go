@@ -46,6 +46,13 @@ type EnrolRequest struct {
 	Kubernetes *state.KubernetesNode `json:"kubernetes,omitempty"`
 	// Keys asks for shared keys instead of a certificate.
 	Keys state.KeyPurpose `json:"keys,omitempty"`
+
+	// Dialled is where a joining host has sent the request. Address and Endpoints are those of [JoinConfig]. Nonce is for
+	// [EnrolRequest.DialBack], and is empty if the host does not listen. Older hosts send none of these.
+	Dialled   netip.AddrPort `json:"dialled,omitzero"`
+	Address   netip.AddrPort `json:"address,omitzero"`
+	Endpoints []string       `json:"endpoints,omitempty"`
+	Nonce     []byte         `json:"nonce,omitempty"`
 }
 
 // requestCertificate makes a certificate request for a key.
@@ -169,6 +176,12 @@ type Settings struct {
 	Gossip      []netip.AddrPort `json:"gossip"`              // addresses of nodes to join gossip through
 	// Servers is set in a strict mesh, see [ServersFile].
 	Servers []Server `json:"servers,omitempty"`
+
+	// These are set in a mesh with nodes behind NAT, and named as in the configuration. Address is the node's, if it is in NodeCIDR.
+	NodeCIDR      netip.Prefix `json:"nodeCIDR,omitzero"`
+	Address       netip.Addr   `json:"address,omitzero"`
+	Endpoints     []string     `json:"endpoints,omitempty"`
+	JoinEndpoints []string     `json:"joinEndpoints,omitempty"`
 }
 
 // Write sends the answer.

@@ -32,6 +32,10 @@ type JoinConfig struct {
 	Addr  netip.AddrPort // QUIC address of any node of the mesh
 	Node  string         // name of the new node
 	Key   crypto.Signer  // Ed25519 key of the new node; it never leaves the host
+	// Address is where the new node would listen, and Endpoints are its public addresses or names. The mesh tests whether it reaches
+	// the host there. A host without a suitable IPv4 address gives 0.0.0.0 and its port.
+	Address   netip.AddrPort
+	Endpoints []string
 	// Kubernetes describes the new node if it is a Kubernetes node.
 	Kubernetes *state.KubernetesNode
 	// Waiting is called before each retry with the reason why the last attempt failed. It may be nil.
@@ -66,6 +70,14 @@ func Join(ctx context.Context, c JoinConfig) (*Admission, error) {
 		return nil, refusal("internal", "", "%s", err)
 	}
 	j := &joining{JoinConfig: c, request: request, places: []Place{{Addr: c.Addr}}}
+	if listen := c.Address; listen.IsValid() {
+		if len(c.Endpoints) > 0 {
+			listen = netip.AddrPortFrom(netip.IPv4Unspecified(), listen.Port()) // Go listens on IPv6 too
+		}
+		var stop func()
+		j.nonce, stop = answerDialBacks(listen)
+		defer stop()
+	}
 	for {
 		admission, failure := j.round(ctx)
 		if failure == nil {
@@ -90,6 +102,7 @@ func Join(ctx context.Context, c JoinConfig) (*Admission, error) {
 type joining struct {
 	JoinConfig
 	request []byte
+	nonce   []byte
 	places  []Place // the nodes to ask
 	sent    bool    // the request was sent to the last node asked
 	unknown bool    // the outcome of some request is unknown
@@ -164,7 +177,7 @@ func (j *joining) ask(ctx context.Context, addr netip.AddrPort) (EnrolAnswer, pr
 		return EnrolAnswer{}, proof{}, doubt
 	}
 	if err != nil {
-		return EnrolAnswer{}, proof{}, explainDial(addr, err)
+		return EnrolAnswer{}, proof{}, explainDial(ctx, addr, err)
 	}
 	defer func() { _ = conn.CloseWithError(codeClosed, "done") }()
 	s := &session{conn: conn, peer: p.node, subject: p.subject}
@@ -180,6 +193,9 @@ func (j *joining) ask(ctx context.Context, addr netip.AddrPort) (EnrolAnswer, pr
 	request := EnrolRequest{
 		Secret: j.Token.Secret[:], Node: j.Node, Request: j.request, Time: time.Now(), FeatureLevel: state.MaxFeatureLevel, Kubernetes: j.Kubernetes,
 	}
+	if j.Address.IsValid() {
+		request.Dialled, request.Address, request.Endpoints, request.Nonce = addr, j.Address, j.Endpoints, j.nonce
+	}
 	if err := request.Write(stream); err != nil {
 		return fail(err)
 	}
@@ -191,7 +207,7 @@ func (j *joining) ask(ctx context.Context, addr netip.AddrPort) (EnrolAnswer, pr
 }
 
 // explainDial turns a dial error into a JoinError.
-func explainDial(addr netip.AddrPort, err error) *JoinError {
+func explainDial(ctx context.Context, addr netip.AddrPort, err error) *JoinError {
 	var app *quic.ApplicationError
 	var tls *quic.TransportError
 	switch {
@@ -200,6 +216,11 @@ func explainDial(addr netip.AddrPort, err error) *JoinError {
 	case errors.As(err, &tls) && tls.ErrorCode.IsCryptoError() && tls.Remote:
 		return refusal(failedPrecondition, "name the address of a node of the mesh; and run the same version of drover on each node",
 			"what answers at %s is no drover agent that takes new nodes: %s", addr, tls.Error())
+	}
+	if conn, failed := (&net.Dialer{Timeout: joinPause}).DialContext(ctx, "tcp", addr.String()); failed == nil {
+		_ = conn.Close()
+		return refusal(unavailable, "drover can't work over TCP alone: allow UDP out of this network and into that node, on the ports of docs/start/requirements.md",
+			"%s answers over TCP, but UDP is blocked on the way", addr)
 	}
 	return refusal(unavailable, fmt.Sprintf("is the agent there running, and can this host reach it by UDP port %d?", addr.Port()),
 		"%s does not answer: %s", addr, explain(err))

@@ -17,6 +17,8 @@ const (
 	Follow Kind = 6
 	// Wide is Bulk for large transfers. On a lossy path each direction moves to TCP, or else adds QUIC connections.
 	Wide Kind = 7
+	// Contacts exchanges the keys and endpoints of tunnels, see [Transport.DialOutside].
+	Contacts Kind = 8
 )
 
 // Kinds that only the transport itself uses.
@@ -26,7 +28,7 @@ const (
 	padding     Kind = 0x7f // data that the accepting side throws away, see Transport.Warm
 )
 
-func (k Kind) valid() bool { return k >= Raft && k <= Wide }
+func (k Kind) valid() bool { return k >= Raft && k <= Contacts }
 
 // bulk reports whether streams of this kind are paced and use bulk connections.
 func (k Kind) bulk() bool { return k == Bulk || k.wide() || k == flow || k == padding }
@@ -49,6 +51,8 @@ func (k Kind) String() string {
 		return "follow"
 	case Wide:
 		return "wide"
+	case Contacts:
+		return "contacts"
 	case flow:
 		return "flow"
 	case padding, widePadding:

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"syscall"
 	"time"
 )
 
@@ -21,10 +22,12 @@ const (
 var errUnwanted = errors.New("a flow belongs to no open stream")
 
 // listenTCP accepts flows of wide streams on the TCP port with the number of the UDP port. The transport also works without it.
-func (t *Transport) listenTCP(limiter *handshakeLimiter) {
-	config := net.ListenConfig{Control: tuneReceiver}
+func (t *Transport) listenTCP(addr string, limiter *handshakeLimiter) {
+	config := net.ListenConfig{Control: func(network, addr string, socket syscall.RawConn) error {
+		return errors.Join(tuneReceiver(network, addr, socket), t.config.sharePort(network, addr, socket))
+	}}
 	config.SetMultipathTCP(false)
-	l, err := config.Listen(t.ctx, "tcp", t.Addr().String())
+	l, err := config.Listen(t.ctx, "tcp", addr)
 	if err != nil {
 		t.config.Log.Warn("could not listen on TCP, so transfers to this node are slow on links that lose packets", "err", err)
 		return

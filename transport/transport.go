@@ -74,6 +74,8 @@ type Config struct {
 	Admit func(node string, k Kind) error
 	// Unreachable is told of each dial that a node has not answered. It must not block.
 	Unreachable func(node string)
+	// Outside makes it also accept connections on all other addresses of the host, at the same port.
+	Outside bool
 }
 
 // Transport is a node's end of all its connections. Its methods may be called concurrently.
@@ -86,6 +88,8 @@ type Transport struct {
 	gate    gate          // limits joining hosts
 	wide    *wideStreams
 	copier  *copier
+
+	closeOutside func() error
 
 	identity atomic.Pointer[Identity]
 	users    atomic.Pointer[func(*UserSession)] // see HandleUsers
@@ -109,9 +113,9 @@ type Transport struct {
 // Listen opens the socket and accepts connections from nodes of the same mesh. The caller closes the
 // transport.
 func Listen(config Config) (*Transport, error) {
-	socket, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(config.Addr))
+	socket, err := config.listenUDP(net.UDPAddrFromAddrPort(config.Addr).String())
 	if err != nil {
-		return nil, fmt.Errorf("opening the QUIC socket: %w", err)
+		return nil, err
 	}
 	if err := growBuffers(socket); err != nil {
 		config.Log.Warn("UDP buffers are small, transfers may be slow", "error", err,
@@ -139,6 +143,8 @@ func Listen(config Config) (*Transport, error) {
 		paths:     map[string]*path{},
 		listeners: map[Kind]*listener{},
 		wide:      newWideStreams(),
+
+		closeOutside: func() error { return nil },
 	}
 	if config.BulkRate > 0 {
 		t.limiter = rate.NewLimiter(rate.Limit(config.BulkRate), bulkChunk(config.BulkRate))
@@ -151,8 +157,13 @@ func Listen(config Config) (*Transport, error) {
 		return nil, errors.Join(fmt.Errorf("listening for QUIC: %w", err), t.quic.Close(), socket.Close())
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
-	t.wg.Go(t.acceptConnections)
-	t.listenTCP(newHandshakeLimiter())
+	t.wg.Go(func() { t.acceptConnections(t.server) })
+	t.listenTCP(t.Addr().String(), newHandshakeLimiter())
+	if config.Outside {
+		if err := t.listenOutside(); err != nil {
+			return nil, errors.Join(err, t.Close())
+		}
+	}
 	return t, nil
 }
 
@@ -245,12 +256,12 @@ func (t *Transport) Close() error {
 		s.close("its agent shut down")
 	}
 	t.wg.Wait()
-	return errors.Join(err, t.quic.Close(), t.socket.Close())
+	return errors.Join(err, t.closeOutside(), t.quic.Close(), t.socket.Close())
 }
 
-func (t *Transport) acceptConnections() {
+func (t *Transport) acceptConnections(server *quic.Listener) {
 	for {
-		conn, err := t.server.Accept(t.ctx)
+		conn, err := server.Accept(t.ctx)
 		if err != nil {
 			if t.ctx.Err() == nil {
 				t.config.Log.Error("accepting QUIC connections ended", "error", err)

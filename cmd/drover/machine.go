@@ -80,6 +80,9 @@ func onlyAddress() (netip.Addr, error) {
 }
 
 func (realMachine) Listen(c configs.Config) error {
+	if c.Tunnelled() { // the agent adds its address
+		c.Address, c.Gossip = netip.AddrPortFrom(netip.IPv4Unspecified(), c.Address.Port()), netip.AddrPortFrom(netip.IPv4Unspecified(), c.Gossip.Port())
+	}
 	for _, addr := range []netip.AddrPort{c.Address, c.Gossip} {
 		socket, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(addr))
 		if err != nil {

@@ -20,22 +20,24 @@ var externalAddress = netip.AddrFrom4([4]byte{192, 0, 2, 1})
 
 // initResult is the output of drover mesh init.
 type initResult struct {
-	Mesh     string `json:"mesh"`
-	Node     string `json:"node"`
-	Site     string `json:"site"`
-	Address  string `json:"address"`
-	PodCIDR  string `json:"pod_cidr"`
-	PodCIDR6 string `json:"pod_cidr6,omitempty"`
-	Overlay  string `json:"overlay"`
-	Config   string `json:"config"`
-	Identity string `json:"identity"`
-	Started  bool   `json:"started"`
+	Mesh      string   `json:"mesh"`
+	Node      string   `json:"node"`
+	Site      string   `json:"site"`
+	Address   string   `json:"address"`
+	Endpoints []string `json:"endpoints,omitempty"`
+	PodCIDR   string   `json:"pod_cidr"`
+	PodCIDR6  string   `json:"pod_cidr6,omitempty"`
+	Overlay   string   `json:"overlay"`
+	Config    string   `json:"config"`
+	Identity  string   `json:"identity"`
+	Started   bool     `json:"started"`
 }
 
 func (c *cli) meshInit() *cobra.Command {
 	var n joiningNode
 	var dir, podCIDR, podCIDR6, overlay, trust string
 	var nodes []string
+	var nodeCIDR netip.Prefix
 	cmd := &cobra.Command{
 		Use:   "init [NAME]",
 		Short: "Create a mesh with this host as its first node",
@@ -46,6 +48,7 @@ With --nodes, it only writes the identities of several initial nodes to a direct
 		Example: `  drover mesh init prod --node ams --site amsterdam --address 192.0.2.10:7400
   drover mesh init                               # use the host's name and address
   drover mesh init --pod-cidr6 fd00:10:88::/64   # also give pods IPv6 addresses
+  drover mesh init prod --overlay wireguard --endpoint 203.0.113.7   # on a cloud VM
   drover mesh init prod --nodes ams,fra,nyc --dir mesh`,
 		Args: argCount(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -69,12 +72,20 @@ With --nodes, it only writes the identities of several initial nodes to a direct
 			if cmd.Flags().Changed("dir") {
 				return api.Errorf(api.InvalidArgument, "creating the mesh "+name, "--dir works only together with --nodes")
 			}
+			if len(n.public) > 0 || cmd.Flags().Changed("node-cidr") {
+				if state.Backend(overlay) != state.WireGuard {
+					return api.Errorf(api.InvalidArgument, "creating the mesh "+name, "--endpoint and --node-cidr are for NAT, which needs WireGuard").
+						WithCure("add --overlay wireguard")
+				}
+				n.nodeCIDR = nodeCIDR
+			}
 			return c.initHost(cmd, &n, name, podCIDR, podCIDR6, state.Backend(overlay), configs.Trust(trust))
 		},
 	}
 	n.flags(cmd)
 	cmd.Flags().StringVar(&podCIDR, "pod-cidr", configs.Default().PodCIDR.String(), "pod `network`, /8 to /28; cannot be changed later")
 	cmd.Flags().StringVar(&podCIDR6, "pod-cidr6", "", "optional IPv6 pod `network`, /64 or larger")
+	cmd.Flags().TextVar(&nodeCIDR, "node-cidr", state.DefaultNodeCIDR(), "`network` for the addresses of nodes behind NAT, /16 to /28")
 	cmd.Flags().StringVar(&overlay, "overlay", string(configs.Default().Overlay.Backend), "pod network `backend`: vxlan, wireguard (encrypted) or routed (shared Ethernet); cannot be changed later")
 	cmd.Flags().StringVar(&trust, "trust", api.TrustOpen, "`mode`: strict (recommended) confines plain nodes; with open, root on any node is an admin")
 	cmd.Flags().StringVar(&dir, "dir", "mesh", "with --nodes: `directory` to write the identities to")
@@ -91,7 +102,10 @@ func (c *cli) initHost(cmd *cobra.Command, n *joiningNode, name, podCIDR, podCID
 	if err != nil {
 		return err
 	}
-	config.Servers = []string{config.Node}
+	config.Servers, config.NodeCIDR, config.Endpoints = []string{config.Node}, n.nodeCIDR, n.public
+	if n.needsAddress {
+		config.Address = netip.AddrPortFrom(n.nodeCIDR.Addr().Next(), defaultPort)
+	}
 	if trust == configs.Strict { // older agents refuse the field
 		config.Trust = trust
 	}
@@ -126,7 +140,7 @@ func (c *cli) initHost(cmd *cobra.Command, n *joiningNode, name, podCIDR, podCID
 	}
 	result := initResult{
 		Mesh: name, Node: config.Node, Site: config.Site, Address: config.Address.String(), PodCIDR: config.PodCIDR.String(), Overlay: string(overlay),
-		Config: n.config, Identity: config.Identity,
+		Config: n.config, Identity: config.Identity, Endpoints: config.Endpoints,
 	}
 	if config.PodCIDR6.IsValid() {
 		result.PodCIDR6 = config.PodCIDR6.String()
@@ -145,7 +159,7 @@ func (f initResult) write(w io.Writer, n *joiningNode) error {
 	if !f.Started {
 		next = "Start the agent:\n  " + n.howToStart()
 	}
-	_, err := fmt.Fprintf(w, `Created the mesh %s. This host is its first server, %s, at %s.
+	_, err := fmt.Fprintf(w, `Created the mesh %s. This host is its first server, %s, %s.
 Pod traffic between nodes is %s.
   %-24s  configuration
   %-24s  keys; back up ca.key, which admits new nodes
@@ -155,6 +169,6 @@ Pod traffic between nodes is %s.
 To add a host, create a token. This prints the command to run on the new host:
   drover mesh token create             for a plain node
   drover mesh token create --server    for a server; a mesh should have three, at three sites
-`, f.Mesh, f.Node, f.Address, encryptionOf[state.Backend(f.Overlay)], f.Config, f.Identity, next)
+`, f.Mesh, f.Node, whereIs(f.Address, false, f.Endpoints), encryptionOf[state.Backend(f.Overlay)], f.Config, f.Identity, next)
 	return err
 }

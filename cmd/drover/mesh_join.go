@@ -19,6 +19,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/configs"
+	"github.com/drover-mesh/drover/internal/endpoint"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/transport"
 )
@@ -29,6 +30,8 @@ type joinResult struct {
 	Node       string    `json:"node"`
 	Site       string    `json:"site"`
 	Address    string    `json:"address"`
+	Tunnelled  bool      `json:"tunnelled"` // Address exists only inside the tunnels
+	Endpoints  []string  `json:"endpoints,omitempty"`
 	Server     bool      `json:"server"`
 	AdmittedBy string    `json:"admitted_by"`
 	Expires    time.Time `json:"certificate_expires"`
@@ -49,6 +52,9 @@ func (c *cli) meshJoin() *cobra.Command {
 that the host can run pods, asks the mesh to admit it, and writes the configuration and identity. If systemd is
 available, it starts the agent and waits until the mesh sees it.
 
+The mesh tests whether it can reach the host. A host behind NAT needs a mesh with --overlay wireguard, but no flag and
+no open port. With 1:1 NAT, name its public address with --endpoint, so that other nodes can connect to it.
+
 The host verifies the mesh against the token before it sends anything. Its private key never leaves the host.
 A failed join leaves nothing behind, unless the mesh may have used the token. In that case, run the same command
 again to resume.
@@ -56,7 +62,7 @@ again to resume.
 The token is a secret, and every user of a host can read command arguments. Use TOKEN@HOST only on a host that has
 no other users.`,
 		Example: `  echo drover1-... | drover mesh join 192.0.2.10:7400 --token-file - --site frankfurt
-  drover mesh join 192.0.2.10:7400 --token-file /root/token`,
+  drover mesh join 192.0.2.10:7400 --token-file /root/token --endpoint 203.0.113.7`,
 		Args: argCount(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := c.checkOutput(); err != nil {
@@ -111,7 +117,11 @@ func (c *cli) join(ctx context.Context, n *joiningNode, token transport.Token, h
 		return err
 	}
 	defer done()
-	admission, err := c.requestAdmission(ctx, p, transport.JoinConfig{Token: token, Addr: addr, Node: config.Node}, what, timeout)
+	request := transport.JoinConfig{Token: token, Addr: addr, Node: config.Node, Address: config.Address, Endpoints: n.public}
+	if n.needsAddress {
+		request.Address = netip.AddrPortFrom(netip.IPv4Unspecified(), config.Address.Port())
+	}
+	admission, err := c.requestAdmission(ctx, p, request, what, timeout)
 	if err != nil {
 		return err
 	}
@@ -122,6 +132,7 @@ func (c *cli) join(ctx context.Context, n *joiningNode, token transport.Token, h
 	result := joinResult{
 		Mesh: admission.Mesh, Node: config.Node, Site: config.Site, Address: config.Address.String(), Server: config.Role == configs.Server,
 		AdmittedBy: admission.By, Expires: admission.Expires, Config: n.config, Identity: config.Identity,
+		Tunnelled: config.Tunnelled(), Endpoints: config.Endpoints,
 	}
 	if result.Started, result.NodesAlive, err = n.start(ctx, c.machine, what, config); err != nil {
 		return err
@@ -179,7 +190,7 @@ func (c *cli) firstLine(file string) (string, error) {
 	return strings.TrimSpace(line), nil
 }
 
-// resolve finds the IPv4 address of a host.
+// resolve finds the address of a host.
 func resolve(ctx context.Context, what, host string) (netip.AddrPort, error) {
 	name, port, err := net.SplitHostPort(host)
 	if err != nil {
@@ -189,11 +200,11 @@ func resolve(ctx context.Context, what, host string) (netip.AddrPort, error) {
 	if err != nil || number == 0 {
 		return netip.AddrPort{}, api.Errorf(api.InvalidArgument, what, "%q is not a port number", port)
 	}
-	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip4", name)
+	ips, err := endpoint.Resolve(ctx, name)
 	if err != nil {
-		return netip.AddrPort{}, api.Errorf(api.Unavailable, what, "resolving its IPv4 address: %w", err).WithCure("give the IP address of a node of the mesh")
+		return netip.AddrPort{}, api.Errorf(api.Unavailable, what, "resolving its name: %w", err).WithCure("give the IP address of a node of the mesh")
 	}
-	return netip.AddrPortFrom(ips[0].Unmap(), uint16(number)), nil
+	return netip.AddrPortFrom(ips[0], uint16(number)), nil
 }
 
 // requestAdmission asks the mesh to admit the host. If the outcome is unknown, it keeps the draft and its key for a retry.
@@ -232,6 +243,14 @@ func (n *joiningNode) saveAdmission(ctx context.Context, m machine, p nodeFiles,
 	}
 	c.Join, c.PodCIDR, c.PodCIDR6 = a.Settings.Gossip, a.Settings.PodCIDR, a.Settings.PodCIDR6
 	c.Overlay = configs.Overlay{Backend: cmp.Or(a.Settings.Backend, state.VXLAN), VNI: a.Settings.OverlayVNI, Port: a.Settings.OverlayPort, InnerPort: a.Settings.InnerPort}
+	c.NodeCIDR, c.Endpoints, c.JoinEndpoints = a.Settings.NodeCIDR, a.Settings.Endpoints, a.Settings.JoinEndpoints
+	if a.Settings.Address.IsValid() {
+		c.Address = netip.AddrPortFrom(a.Settings.Address, c.Address.Port())
+	} else if len(n.public) > 0 || n.needsAddress {
+		p.discard()
+		return c, api.Errorf(api.FailedPrecondition, what, "node %s has admitted this host, but is too old to give it an address", a.By).
+			WithCure("upgrade the mesh, run drover node rm " + c.Node + " there, and join with a new token")
+	}
 	saveFailed := func(err error) error {
 		return api.Errorf(api.FailedPrecondition, what, "the mesh has admitted this host, but saving its configuration failed: %w", err).
 			WithCure("fix that, then run the same command again to resume")
@@ -261,11 +280,11 @@ func (j joinResult) write(w io.Writer, n *joiningNode) error {
 	if !j.Started {
 		next = "Start the agent:\n  " + n.howToStart()
 	}
-	_, err := fmt.Fprintf(w, `This host is node %s of the mesh %s, %s, at %s. Node %s admitted it.
+	_, err := fmt.Fprintf(w, `This host is node %s of the mesh %s, %s, %s. Node %s admitted it.
   %-24s  configuration
   %-24s  keys
 
 %s
-`, j.Node, j.Mesh, role, j.Address, j.AdmittedBy, j.Config, j.Identity, next)
+`, j.Node, j.Mesh, role, whereIs(j.Address, j.Tunnelled, j.Endpoints), j.AdmittedBy, j.Config, j.Identity, next)
 	return err
 }

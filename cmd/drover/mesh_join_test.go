@@ -384,7 +384,7 @@ func TestMeshJoinRefuses(t *testing.T) {
 		"later version": {[]string{"drover9" + good[7:] + "@" + addr}, nil, nil, exitUsage, "a token of another version"},
 		"bad port":      {[]string{good + "@127.0.0.1:http"}, nil, nil, exitUsage, `"http" is not a port number`},
 		"port 0":        {[]string{good + "@127.0.0.1:0"}, nil, nil, exitUsage, `"0" is not a port number`},
-		"unknown host":  {[]string{good + "@no..such.invalid"}, nil, nil, exitUnavailable, "resolving its IPv4 address"}, // malformed, so no DNS query is sent
+		"unknown host":  {[]string{good + "@no..such.invalid"}, nil, nil, exitUnavailable, "resolving its name"}, // malformed, so no DNS query is sent
 		"nobody there":  {[]string{good + "@127.0.0.1:9", "--timeout", "1s"}, nil, nil, exitUnavailable, "127.0.0.1:9 does not answer"},
 		"another mesh":  {[]string{aToken() + "@" + addr}, nil, nil, exitRefused, "not of the mesh that made the token, or somebody stands in between"},
 		"bad node":      {[]string{good + "@" + addr, "--node", "Fra"}, nil, nil, exitUsage, `node name "Fra"`},

@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,11 +15,15 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/doctor"
 	"github.com/drover-mesh/drover/configs"
+	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/transport"
 )
 
 // defaultPort is the agent's QUIC port.
 const defaultPort = 7400
+
+// noAddress stands for an address that the mesh has yet to give.
+var noAddress = netip.AddrFrom4([4]byte{127, 0, 0, 1})
 
 // startTimeout is how long an agent may take to start and appear in the mesh.
 const startTimeout = time.Minute
@@ -29,11 +34,15 @@ type joiningNode struct {
 	node    string
 	site    string
 	address string
+	public  []string
 	labels  map[string]string
 	state   string
 	run     string
 	noStart bool
 	noCheck bool
+
+	nodeCIDR     netip.Prefix // of a new mesh
+	needsAddress bool         // from the node CIDR
 }
 
 func (n *joiningNode) flags(cmd *cobra.Command) {
@@ -41,6 +50,7 @@ func (n *joiningNode) flags(cmd *cobra.Command) {
 	f.StringVar(&n.node, "node", "", "unique node `name` (default: the host name)")
 	f.StringVar(&n.site, "site", "", "site `name`; nodes may share a site (default: the node name)")
 	f.StringVar(&n.address, "address", "", "UDP `IP:PORT` that peers connect to (default: the outgoing IP, port 7400)")
+	f.StringSliceVar(&n.public, "endpoint", nil, "public IP address or DNS `name` of a host behind 1:1 NAT, as in a cloud; repeatable")
 	f.StringToStringVar(&n.labels, "label", nil, "node label, as `KEY=VALUE`; repeatable")
 	f.StringVar(&n.config, "config", unitConfig, "configuration `file` to write; the identity goes next to it")
 	f.StringVar(&n.state, "state-dir", configs.Default().StateDir, "`directory` for images and pod files")
@@ -69,8 +79,13 @@ func (n *joiningNode) describe(m machine, what string, towards netip.Addr) (conf
 	if err := transport.CheckNode(c.Site); err != nil {
 		return c, api.Errorf(api.InvalidArgument, what, "--site: %w", err)
 	}
+	if reason := (state.Node{Endpoints: n.public}).CheckContact(); reason != "" {
+		return c, api.Errorf(api.InvalidArgument, what, "--endpoint: %s", strings.TrimPrefix(reason, "its endpoint: "))
+	}
 	var err error
-	if c.Address, err = n.peerAddress(m, towards); err != nil {
+	if n.needsAddress = n.address == "" && (len(n.public) > 0 || towards.Is6()); n.needsAddress {
+		c.Address = netip.AddrPortFrom(noAddress, defaultPort)
+	} else if c.Address, err = n.peerAddress(m, towards); err != nil {
 		return c, api.Errorf(api.InvalidArgument, what, "%w", err).WithCure("set the address that other nodes connect to, such as --address 192.0.2.10:7400")
 	}
 	if n.config, err = filepath.Abs(n.config); err != nil {
@@ -119,7 +134,10 @@ func (n *joiningNode) complete(what string, c configs.Config) (configs.Config, [
 
 // checkHost checks that the agent can run on this host, before anything is changed.
 func (n *joiningNode) checkHost(ctx context.Context, m machine, what string, c configs.Config) error {
-	if err := m.Listen(c); err != nil {
+	if err := m.Listen(c); errors.Is(err, syscall.EADDRNOTAVAIL) {
+		return api.Errorf(api.FailedPrecondition, what, "the agent cannot listen on this host: it does not have the address %s", c.Address.Addr()).
+			WithCure("if NAT leads that address here, as in a cloud, use --endpoint instead of --address; the mesh needs --overlay wireguard for that")
+	} else if err != nil {
 		return api.Errorf(api.FailedPrecondition, what, "the agent cannot listen on this host: %w", err).
 			WithCure("set --address to an IP address of this host and a free UDP port; ss -lnup lists the ports in use")
 	}
@@ -204,6 +222,17 @@ func registered(ctx context.Context, client *api.Client, node string) (bool, err
 		}
 	}
 	return false, errors.New("the mesh has not registered it yet")
+}
+
+// whereIs says how other nodes reach a node.
+func whereIs(address string, tunnelled bool, endpoints []string) string {
+	switch {
+	case len(endpoints) > 0:
+		return fmt.Sprintf("at %s, and at %s in the tunnels", strings.Join(endpoints, ", "), address)
+	case tunnelled:
+		return fmt.Sprintf("behind NAT or a firewall, at %s in the tunnels", address)
+	}
+	return "at " + address
 }
 
 // howToStart returns the command that starts the agent manually.

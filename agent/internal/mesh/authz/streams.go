@@ -32,6 +32,8 @@ func streamRules() map[transport.Kind]linkRule {
 		transport.Move:   {Node: admitAll}, // see peerRules
 		transport.Bulk:   {Node: admitAll},
 		transport.Wide:   {Node: admitAll},
+
+		transport.Contacts: {Node: admitAll}, // for the caller's own tunnels
 	}
 }
 

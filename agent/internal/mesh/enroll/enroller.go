@@ -27,6 +27,10 @@ type Enroller struct {
 	State    cluster.State
 	Settings func() transport.Settings // the mesh's settings, for joining nodes
 	Log      *slog.Logger
+
+	// Self is this node's [state.Node.Contact], and NodeCIDR that of its configuration.
+	Self     state.Node
+	NodeCIDR netip.Prefix
 }
 
 // requester identifies the sender of a request.
@@ -84,7 +88,7 @@ func (e *Enroller) answer(ctx context.Context, who requester, r transport.EnrolR
 		return transport.EnrolAnswer{}, api.Errorf(api.InvalidArgument, "", "%w", err)
 	}
 	if e.Identity().Authority == nil {
-		return e.refer()
+		return e.refer(ctx)
 	}
 	if who.node != "" {
 		return e.renew(who, r, key)
@@ -93,8 +97,8 @@ func (e *Enroller) answer(ctx context.Context, who requester, r transport.EnrolR
 }
 
 // refer responds with the nodes that can enrol.
-func (e *Enroller) refer() (transport.EnrolAnswer, error) {
-	a := transport.EnrolAnswer{Elsewhere: Signers(e.State.View(), e.Node)}
+func (e *Enroller) refer(ctx context.Context) (transport.EnrolAnswer, error) {
+	a := transport.EnrolAnswer{Elsewhere: outside(ctx, e.State.View(), Signers(e.State.View(), e.Node))}
 	if len(a.Elsewhere) == 0 {
 		return a, ErrNoAuthority(e.Node)
 	}
@@ -137,6 +141,11 @@ func (e *Enroller) admit(ctx context.Context, who requester, r transport.EnrolRe
 		}
 	}
 	use := state.UseToken{ID: id, Hash: hash, Node: r.Node, Key: digest, At: now, FeatureLevel: r.FeatureLevel}
+	how, err := e.judge(ctx, who, r, use)
+	if err != nil {
+		return transport.EnrolAnswer{}, err
+	}
+	use.Tunnelled = how.tunnelled
 	result, err := e.State.Propose(ctx, use)
 	if err == nil && !result.OK && !e.State.View().Gate(use).OK {
 		use.FeatureLevel = state.LevelBase // a mesh at level 0 can't log the level, and admits every version
@@ -153,6 +162,15 @@ func (e *Enroller) admit(ctx context.Context, who requester, r transport.EnrolRe
 	a, err := e.credentials(*result.Enrolment, key)
 	if err != nil {
 		return transport.EnrolAnswer{}, err
+	}
+	if a.Settings.Address = result.Enrolment.Address; a.Settings.Address.IsValid() {
+		a.Settings.Endpoints = how.endpoints
+		if !a.Settings.NodeCIDR.IsValid() { // this enrolment has chosen it, and the view lags
+			a.Settings.NodeCIDR = state.DefaultNodeCIDR()
+		}
+	}
+	if !a.Settings.NodeCIDR.IsValid() {
+		a.Settings.JoinEndpoints = nil
 	}
 	e.Log.Info("enrolled a node", "node", r.Node, "server", result.Enrolment.Server, "generation", result.Enrolment.Generation, "token", id, "from", who.from)
 	return a, nil
@@ -239,9 +257,14 @@ func Settings(c configs.Config, v state.View) transport.Settings {
 	if v.PodCIDR().IsValid() {
 		s.PodCIDR = v.PodCIDR()
 	}
+	s.NodeCIDR = v.Network().NodeCIDR
+	s.JoinEndpoints = Entrances(state.Node{Addr: c.Address, Endpoints: c.Endpoints}, s.NodeCIDR)
 	for _, n := range v.Nodes() {
 		if n.Name != c.Node && n.Gossip.IsValid() && len(s.Gossip) < maxContacts {
 			s.Gossip = append(s.Gossip, n.Gossip)
+		}
+		if n.Name != c.Node && n.Server && len(s.JoinEndpoints) < maxContacts {
+			s.JoinEndpoints = append(s.JoinEndpoints, Entrances(n, s.NodeCIDR)...)
 		}
 	}
 	return s

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/drover-mesh/drover/configs"
+	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/state/quorum"
 	"github.com/drover-mesh/drover/transport"
 )
@@ -23,7 +24,10 @@ type Service struct {
 // Run admits new nodes, renews this node's certificate, and keeps removed nodes out, until ctx ends.
 func (s *Service) Run(ctx context.Context) {
 	settings := func() transport.Settings { return Settings(s.Config, s.Quorum.View()) }
-	enroller := &Enroller{Node: s.Config.Node, Identity: s.Transport.Identity, State: s.Quorum, Settings: settings, Log: s.Log}
+	enroller := &Enroller{
+		Node: s.Config.Node, Identity: s.Transport.Identity, State: s.Quorum, Settings: settings, Log: s.Log,
+		Self: state.Node{Addr: s.Config.Address, Endpoints: s.Config.Endpoints}, NodeCIDR: s.Config.NodeCIDR,
+	}
 	renewer := &Renewer{Dir: s.Config.Identity, Transport: s.Transport, View: s.Quorum.View, Log: s.Log}
 	var loops sync.WaitGroup
 	defer loops.Wait()

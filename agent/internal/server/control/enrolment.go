@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net/netip"
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
@@ -57,7 +56,7 @@ func (h *Enrolment) CreateToken(ctx context.Context, o api.TokenOptions) (api.Ne
 	if !r.OK {
 		return api.NewToken{}, api.Errorf(api.FailedPrecondition, what, "%s", r.Reason).WithCure(r.Cure)
 	}
-	return api.NewToken{Token: describeToken(record, now), Secret: token.String(), Address: addr.String()}, nil
+	return api.NewToken{Token: describeToken(record, now), Secret: token.String(), Address: addr}, nil
 }
 
 // maker returns the caller as a token's maker, if the mesh's feature level can record one.
@@ -95,28 +94,32 @@ func checkToken(o api.TokenOptions) error {
 	return nil
 }
 
-// joinAddress returns the address of a node that can enrol new nodes. It prefers this node.
-func (h *Enrolment) joinAddress(ctx context.Context) (netip.AddrPort, error) {
+// joinAddress returns the address of a node that new nodes can reach, and that can enrol them. It prefers this node.
+func (h *Enrolment) joinAddress(ctx context.Context) (string, error) {
 	if h.Config.Trust == configs.Strict { // nobody may join a new mesh before it is strict
 		select {
 		case <-h.Reader.CaughtUp():
 		case <-ctx.Done():
-			return netip.AddrPort{}, ctx.Err()
+			return "", ctx.Err()
 		}
 	}
-	if h.Transport.Identity().Authority != nil {
-		return h.Config.Address, nil
+	own := enroll.Entrances(state.Node{Addr: h.Config.Address, Endpoints: h.Config.Endpoints}, h.Config.NodeCIDR)
+	if h.Transport.Identity().Authority != nil && len(own) > 0 {
+		return own[0], nil
 	}
 	v, err := h.Reader.View(ctx, "creating a token")
 	if err != nil {
-		return netip.AddrPort{}, err
+		return "", err
 	}
 	for _, p := range enroll.Signers(v, h.Config.Node) {
-		return p.Addr, nil
+		n, _ := v.Node(p.Node)
+		for _, addr := range enroll.Entrances(n, v.Network().NodeCIDR) {
+			return addr, nil
+		}
 	}
 	e := enroll.ErrNoAuthority(h.Config.Node)
 	e.What = "creating a token"
-	return netip.AddrPort{}, e
+	return "", e
 }
 
 // ListTokens implements [api.Enrolment].

@@ -16,6 +16,7 @@ import (
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
 	"github.com/drover-mesh/drover/agent/internal/mesh/authz"
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
+	"github.com/drover-mesh/drover/agent/internal/mesh/enroll"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/transport"
 )
@@ -56,9 +57,9 @@ func (s *Service) CreateUser(ctx context.Context, req *droverv1.CreateUserReques
 		Authorities: string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Identity().AuthorityCertificate()})),
 	}
 	for _, n := range v.Nodes() {
-		if n.Server {
+		if at := enroll.Entrances(n, v.Network().NodeCIDR); n.Server && len(at) > 0 {
 			e, _ := v.Enrolment(n.Name)
-			resp.Servers = append(resp.Servers, &droverv1.UserServer{Name: n.Name, Address: n.Addr.String(), Generation: e.Generation})
+			resp.Servers = append(resp.Servers, &droverv1.UserServer{Name: n.Name, Address: at[0], Generation: e.Generation})
 		}
 	}
 	return resp, nil

@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -155,7 +156,8 @@ func (m *Member) join(ctx context.Context, r record, invitation install.Invitati
 		if err := durable.WriteFile(tokenFile, []byte(text), 0o600); err != nil {
 			return r, err
 		}
-		admission, err := ask(ctx, transport.JoinConfig{Token: token, Node: r.Name, Key: key, Kubernetes: &r.Kubernetes}, invitation)
+		addr := netip.AddrPortFrom(r.Addr, m.Settings.Mesh.Port)
+		admission, err := ask(ctx, transport.JoinConfig{Token: token, Node: r.Name, Key: key, Address: addr, Kubernetes: &r.Kubernetes}, invitation)
 		if _, refused := errors.AsType[refusal](err); refused {
 			last = errors.Join(err, os.Remove(tokenFile))
 			continue
