@@ -69,6 +69,7 @@ collector on one of those, such as client.`,
 		Example: `  drover lab up --sites 3 --wan 200mbit/50ms
   drover lab up --wan 200mbit/50ms,jitter=5ms,reorder=1%,loss=0.1%
   drover lab up --clock fra=+100000s --cpu-mask fra=avx2,bmi2 --disk ams=512mb
+  drover lab up --overlay wireguard --nat ams=cloud,fra=home,nyc=cgnat
   drover lab up --sites 5 --bare             # then set up the mesh with drover mesh init and join
   drover lab up --kubernetes                 # clusters east and west; needs make kubernetes
   drover lab up --kubernetes --sites 4 --cluster east=ams,nyc --cluster west=fra --containerd 1.7`,

@@ -14,7 +14,7 @@ import (
 
 // labHosts holds the flags that make the sites of a lab differ.
 type labHosts struct {
-	clocks, masks, disks []string
+	clocks, masks, disks, nats []string
 }
 
 // "--clock spread" sets each site's clock ahead of the previous site's by clockSpread.
@@ -28,6 +28,7 @@ func (h *labHosts) addFlags(cmd *cobra.Command) {
 		"or \"spread\" for 100,000 s between sites")
 	cmd.Flags().StringArrayVar(&h.masks, "cpu-mask", nil, "CPU features to hide from a site, as `SITE=FLAG,...`; repeatable")
 	cmd.Flags().StringSliceVar(&h.disks, "disk", nil, "sizes of the state directories, as `SITE=SIZE,...`")
+	cmd.Flags().StringSliceVar(&h.nats, "nat", nil, "routers to put sites behind, as `SITE=KIND,...`: "+strings.Join(lab.NATKinds(), ", ")+", or the site whose router to share")
 }
 
 // parse returns the settings of each site.
@@ -54,6 +55,12 @@ func (h *labHosts) parse(sites int) (map[string]lab.Host, error) {
 		return err
 	}); err != nil {
 		return nil, fmt.Errorf("--disk %w: want SITE=SIZE, for example fra=512mb", err)
+	}
+	if err := setPerSite(hosts, h.nats, func(host *lab.Host, value string) error {
+		host.NAT = value
+		return nil
+	}); err != nil {
+		return nil, fmt.Errorf("--nat %w: want SITE=KIND, for example fra=home", err)
 	}
 	return hosts, nil
 }

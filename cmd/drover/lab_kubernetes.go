@@ -44,7 +44,7 @@ func (k *labKubernetes) parse(cmd *cobra.Command, sites lab.Options) error {
 		}
 		return nil
 	}
-	for _, name := range []string{"overlay", "pod-cidr6"} {
+	for _, name := range []string{"overlay", "pod-cidr6", "nat"} {
 		if cmd.Flags().Changed(name) {
 			return fmt.Errorf("--%s can't be combined with --kubernetes", name)
 		}

@@ -94,12 +94,12 @@ func (l *Lab) agentYAML(index int) string {
 			servers = append(servers, s.Name)
 		}
 		if i != index {
-			join = append(join, fmt.Sprintf("%q", fmt.Sprintf("%s:%d", s.Address, gossipPort)))
+			join = append(join, fmt.Sprintf("%q", fmt.Sprintf("%s:%d", s.NodeAddress(), gossipPort)))
 		}
 	}
-	optional := ""
+	optional := l.natYAML(me)
 	if l.plan.Drills {
-		optional = "drill: /etc/drover/" + drillDir + "\n"
+		optional += "drill: /etc/drover/" + drillDir + "\n"
 	}
 	if l.plan.PodCIDR6.IsValid() {
 		optional += "podCIDR6: " + l.plan.PodCIDR6.String() + "\n"
@@ -129,7 +129,7 @@ stateDir: /var/lib/drover
 runDir: /run/drover
 cgroupParent: /pods
 log: {level: debug, format: text}
-`, me.Name, me.Address, quicPort, gossipPort, strings.Join(join, ", "), strings.Join(servers, ", "), l.plan.PodCIDR, l.plan.Overlay)
+`, me.Name, me.NodeAddress(), quicPort, gossipPort, strings.Join(join, ", "), strings.Join(servers, ", "), l.plan.PodCIDR, l.plan.Overlay)
 }
 
 // startAtOnce is how many agents start together. The others follow one by one: unlike real hosts, they share a few cores.

@@ -56,6 +56,7 @@ type Host struct {
 	Clock   time.Duration `json:"clock_ns,omitempty"`   // what its monotonic and boot clocks are ahead of the machine's
 	CPUMask []string      `json:"cpu_mask,omitempty"`   // flags that its /proc/cpuinfo lacks; its processes can use them all the same
 	Disk    int64         `json:"disk_bytes,omitempty"` // size of the file system of its /var/lib/drover; 0 is the machine's own
+	NAT     string        `json:"nat,omitempty"`        // the kind of its router, or the site whose router it shares
 }
 
 // plan is what lab.json says: all that can't be seen from the running lab. It is written before the

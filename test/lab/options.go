@@ -70,6 +70,9 @@ func (o *Options) complete() error {
 	if !slices.Contains(state.Backends(), o.Overlay) {
 		return fmt.Errorf("overlay %q: want one of %v", o.Overlay, state.Backends())
 	}
+	if err := o.checkNAT(); err != nil {
+		return err
+	}
 	if o.Executable == "" {
 		path, err := os.Executable()
 		if err != nil {

@@ -102,25 +102,29 @@ func (l *Lab) Boot(ctx context.Context, site string) error {
 
 // plugSite tells the router whether a site is on the network.
 func (l *Lab) plugSite(ctx context.Context, site string, on bool) error {
+	return l.tellRouter(ctx, "plug", url.Values{"site": {site}, "on": {strconv.FormatBool(on)}}, "connecting or disconnecting site "+site)
+}
+
+// tellRouter sends a command to the process of the WAN.
+func (l *Lab) tellRouter(ctx context.Context, command string, query url.Values, what string) error {
 	client := http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{
 		DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "unix", filepath.Join(l.dir, "wan.sock"))
 		},
 	}}
-	query := url.Values{"site": {site}, "on": {strconv.FormatBool(on)}}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPut, "http://wan/plug?"+query.Encode(), nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodPut, "http://wan/"+command+"?"+query.Encode(), nil)
 	if err != nil {
 		return err
 	}
 	resp, err := client.Do(req)
 	if err != nil {
-		return fmt.Errorf("connecting or disconnecting site %s: %w", site, err)
+		return fmt.Errorf("%s: %w", what, err)
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
 		why, _ := io.ReadAll(io.LimitReader(resp.Body, 1<<10))
-		return fmt.Errorf("connecting or disconnecting site %s: %s", site, strings.TrimSpace(string(why)))
+		return fmt.Errorf("%s: %s", what, strings.TrimSpace(string(why)))
 	}
 	return nil
 }

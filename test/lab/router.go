@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"time"
 
@@ -40,8 +41,14 @@ func RunRouter(ctx context.Context, dir string, log *slog.Logger) error {
 		return err
 	}
 	var sites []wan.Site
+	routers := natRouters{}
 	for i, s := range l.plan.Sites {
-		site, err := l.connect(s, i == 0)
+		site := wan.Site{Name: s.Name, Device: -1} // it shares another's router
+		if s.NAT == "" {
+			site, err = l.connect(s, i == 0)
+		} else if slices.Contains(NATKinds(), s.NAT) {
+			site, err = routers.open(s)
+		}
 		if err != nil {
 			for _, opened := range sites {
 				unix.Close(opened.Device) //nolint:errcheck // the process ends
@@ -49,6 +56,13 @@ func RunRouter(ctx context.Context, dir string, log *slog.Logger) error {
 			return err
 		}
 		sites = append(sites, site)
+	}
+	for _, s := range l.plan.Sites {
+		if s.NAT != "" {
+			if err := l.plugLAN(routers, s, true); err != nil {
+				return fmt.Errorf("connecting site %s to its router: %w", s.Name, err)
+			}
+		}
 	}
 	router, err := wan.NewRouter(wan.Config{Conditions: l.plan.Conditions, Seed: l.plan.Seed, Ethernet: l.plan.ethernet(), Log: log}, sites)
 	if err != nil {
@@ -65,29 +79,46 @@ func RunRouter(ctx context.Context, dir string, log *slog.Logger) error {
 	}
 	mux := http.NewServeMux()
 	mux.Handle("/", router.Handler())
-	mux.HandleFunc("PUT /plug", func(w http.ResponseWriter, r *http.Request) {
-		if err := l.plug(router, r.URL.Query().Get("site"), r.URL.Query().Get("on") == "true"); err != nil {
-			http.Error(w, err.Error(), http.StatusUnprocessableEntity)
+	forSite := func(pattern string, do func(Site, *http.Request) error) {
+		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
+			s, err := l.Site(r.URL.Query().Get("site"))
+			if err == nil {
+				err = do(s, r)
+			}
+			if err != nil {
+				http.Error(w, err.Error(), http.StatusUnprocessableEntity)
+			}
+		})
+	}
+	forSite("PUT /plug", func(s Site, r *http.Request) error {
+		if s.NAT != "" {
+			return l.plugLAN(routers, s, r.URL.Query().Get("on") == "true")
 		}
+		return l.plug(router, s, r.URL.Query().Get("on") == "true")
 	})
+	for command, do := range map[string]func(*natRouter) error{"flush": (*natRouter).flush, "renumber": (*natRouter).renumber} {
+		forSite("PUT /nat/"+command, func(s Site, _ *http.Request) error {
+			r, err := routers.of(s)
+			if err != nil {
+				return err
+			}
+			return do(r)
+		})
+	}
 	server := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}
 	return errors.Join(task.ServeHTTP(ctx, server, listener, 0), router.Close())
 }
 
 // plug connects a site that has started anew, or takes it off the network.
-func (l *Lab) plug(router *wan.Router, name string, on bool) error {
+func (l *Lab) plug(router *wan.Router, s Site, on bool) error {
 	if !on {
-		return router.Plug(name, -1)
-	}
-	s, err := l.Site(name)
-	if err != nil {
-		return err
+		return router.Plug(s.Name, -1)
 	}
 	site, err := l.connect(s, false) // its prefixes stay as they are
 	if err != nil {
 		return err
 	}
-	return router.Plug(name, site.Device)
+	return router.Plug(s.Name, site.Device)
 }
 
 // connect makes the site's device. The outside host sends what is for pods to its gateway, the first
@@ -100,7 +131,7 @@ func (l *Lab) connect(s Site, gateway bool) (wan.Site, error) {
 	own := []netip.Prefix{netip.PrefixFrom(s.Address, 32), netip.PrefixFrom(s.Address6, 128)}
 	device := wan.Device{
 		NetNS: fmt.Sprintf("/proc/%d/ns/net", init), Name: wanDevice, MTU: wanMTU, Addresses: own,
-		Routes: []wan.Route{{To: netip.MustParsePrefix("10.77.0.0/16")}, {To: netip.MustParsePrefix("fd00:77::/32")}},
+		Routes: wanRoutes(),
 	}
 	if l.plan.ethernet() {
 		device.MAC = append(net.HardwareAddr{0x02, 0}, s.Address.AsSlice()...) // administered locally
@@ -117,6 +148,10 @@ func (l *Lab) connect(s Site, gateway bool) (wan.Site, error) {
 		prefixes = append(prefixes, l.plan.podCIDRs()...)
 	}
 	return wan.Site{Name: s.Name, Prefixes: prefixes, Device: tun}, nil
+}
+
+func wanRoutes() []wan.Route {
+	return []wan.Route{{To: netip.MustParsePrefix("10.77.0.0/16")}, {To: netip.MustParsePrefix("fd00:77::/32")}}
 }
 
 // ethernet says whether the sites share one, which the overlay routed needs. So does BGP: only there does a next hop count.

@@ -42,6 +42,7 @@ type SiteStatus struct {
 	CPUMask  []string   `json:"cpu_mask"`               // flags that its /proc/cpuinfo lacks
 	Disk     int64      `json:"disk_bytes"`             // of its state directory; 0: not limited
 	DiskUsed int64      `json:"disk_used_bytes"`
+	NAT      string     `json:"nat,omitempty"` // see [Host.NAT]
 }
 
 // LinkStatus is one directed link for people and their programs. Shares are from 0 to 1.
@@ -147,7 +148,7 @@ func (l *Lab) SiteStatus(ctx context.Context, site string) (SiteStatus, error) {
 }
 
 func (l *Lab) siteStatus(ctx context.Context, site Site, init int) SiteStatus {
-	s := SiteStatus{Name: site.Name, Address: site.Address, Address6: site.Address6, InitPID: init, ClockS: site.Clock.Seconds(), CPUMask: []string{}, Disk: site.Disk}
+	s := SiteStatus{Name: site.Name, Address: site.Address, Address6: site.Address6, NAT: site.NAT, InitPID: init, ClockS: site.Clock.Seconds(), CPUMask: []string{}, Disk: site.Disk}
 	s.CPUMask = append(s.CPUMask, site.CPUMask...)
 	if init != 0 && site.Disk > 0 {
 		s.DiskUsed = diskUsed(init, site.Disk)

@@ -100,7 +100,11 @@ func (l *Lab) build(ctx context.Context, o Options, progress func(string)) error
 		if err := await(ctx, inits[i], l.sitePath(s.Name, "init.sock"), l.sitePath(s.Name, "init.log")); err != nil {
 			return fmt.Errorf("site %s: %w", s.Name, err)
 		}
-		progress(fmt.Sprintf("site %s is up: %s", s.Name, s.Address))
+		behind := ""
+		if s.NAT != "" {
+			behind = ", behind NAT (" + s.NAT + ")"
+		}
+		progress(fmt.Sprintf("site %s is up: %s%s", s.Name, s.Address, behind))
 	}
 	router, err := l.startRouter()
 	if err != nil {
