@@ -44,7 +44,7 @@ func (a *agent) build(ctx context.Context, tasks *task.Group) (err error) {
 	a.onClose(f.Mesh.Close)
 	f.Telemetry = telemetry.New(env, f.Mesh, a.tracer)
 	f.Trust = trust.New(env, f.Mesh)
-	f.Measure = measure.New(env, a.stores, f.Mesh, a.kubelet.Topology)
+	f.Measure = measure.New(env, a.stores, f.Mesh, a.kubelet.Topology, a.devices.Traversal)
 	if f.Transfer, err = transfer.New(env, a.stores, f.Mesh, f.Trust, f.Measure); err != nil {
 		return err
 	}

@@ -145,7 +145,7 @@ func (m *Mesh) listen(ctx context.Context, meta []byte) error {
 	c.AdvertiseAddr, c.AdvertisePort = c.BindAddr, c.BindPort
 	c.SecretKey = m.config.Key
 	c.Logger = logger
-	c.Transport = newTransport(ctx, net)
+	c.Transport = newTransport(ctx, net, m.config.Bind.Addr())
 	m.meta.Store(&meta)
 	c.Delegate = &delegate{mesh: m}
 	c.Events, c.Conflict, c.Alive = (*events)(m), (*events)(m), (*events)(m)

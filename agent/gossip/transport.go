@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"net/netip"
 	"sync"
 	"syscall"
 	"time"
@@ -20,15 +21,16 @@ type transport struct {
 	*memberlist.NetTransport
 	ctx context.Context //nolint:containedctx // memberlist passes none
 
+	local   netip.Addr // behind NAT, only packets from this address go through the tunnels
 	streams *streamLimiter
 	stop    func()
 }
 
-func newTransport(ctx context.Context, inner *memberlist.NetTransport) *transport {
+func newTransport(ctx context.Context, inner *memberlist.NetTransport, local netip.Addr) *transport {
 	streams := newStreamLimiter()
 	var running sync.WaitGroup
 	running.Go(func() { streams.run(inner.StreamCh()) })
-	return &transport{NetTransport: inner, ctx: ctx, streams: streams, stop: sync.OnceFunc(func() {
+	return &transport{NetTransport: inner, ctx: ctx, local: local, streams: streams, stop: sync.OnceFunc(func() {
 		close(streams.done)
 		running.Wait()
 	})}
@@ -45,7 +47,7 @@ func (t *transport) Shutdown() error {
 
 // DialTimeout implements memberlist.Transport.
 func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
-	d := net.Dialer{Timeout: timeout, Control: limitSegments}
+	d := net.Dialer{Timeout: timeout, LocalAddr: &net.TCPAddr{IP: t.local.AsSlice()}, Control: limitSegments}
 	return d.DialContext(t.ctx, "tcp", addr)
 }
 

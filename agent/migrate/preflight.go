@@ -78,6 +78,8 @@ type Facts struct {
 	Echoes bool `json:"echoes,omitempty"`
 	// PeerNodes are the other nodes that carry the pod's connections, and that answer the current host's probes.
 	PeerNodes []string `json:"peer_nodes,omitempty"`
+	// Relayed describes the paths on which a source behind NAT needs a relay, by the other node.
+	Relayed map[string]string `json:"relayed,omitempty"`
 }
 
 // Imaged returns an upper bound on the bytes of memory that stay in the images even if memory is sent as pages.

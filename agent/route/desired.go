@@ -16,6 +16,8 @@ type Desired struct {
 	Services []netip.Prefix
 	// Tunnels maps a node name to the device that carries overlay traffic to that node. See Config.Tunnelled.
 	Tunnels map[string]string
+	// MaxMTU limits the MTU of the overlay and of new pods, unless it is 0.
+	MaxMTU int
 	// ClusterNodes are the nodes that belong to Kubernetes clusters, in the same order on every call.
 	ClusterNodes []ClusterNode
 	// Tracking prepares a plain host for pods whose connections are translated, and whose tracking entries move with them.
@@ -60,6 +62,7 @@ type index struct {
 	uids    map[netip.Addr]string // uid by pod address
 	ports   []published
 
+	maxMTU   int
 	services []netip.Prefix
 	clusters clusters
 	tracking tracking
@@ -67,7 +70,7 @@ type index struct {
 
 func (d Desired) index(cfg Config) (index, error) {
 	x := index{cidr6: d.PodCIDR6, peers: map[string]netip.Addr{}, tunnels: map[netip.Addr]string{}, owners: map[netip.Addr]string{}, uids: map[netip.Addr]string{}}
-	x.services = d.Services
+	x.services, x.maxMTU = d.Services, d.MaxMTU
 	var errs []error
 	taken := map[netip.Addr]string{cfg.Underlay: cfg.Node}
 	for _, p := range d.Peers {

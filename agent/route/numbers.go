@@ -22,6 +22,8 @@ const (
 	tableClusters = 8804
 	// tableMovable routes the packets of movable pods within their cluster, if its CNI does not know their addresses.
 	tableMovable = 8805
+	// tableNodes routes what this host sends from or to the addresses of nodes behind NAT.
+	tableNodes = 8806
 
 	// Names in a sandbox: of the CNI plugin's device while ours is eth0, and of ours while the plugin's is. savedRoutes is the
 	// table there that keeps the plugin's routes; no rule points to it.

@@ -12,12 +12,15 @@ import (
 )
 
 // setOverlay reconciles the overlay device and its peers, and returns the device's index.
-func (r *Router) setOverlay(peers map[string]netip.Addr) (int, error) {
+func (r *Router) setOverlay(peers map[string]netip.Addr, maxMTU int) (int, error) {
 	under, err := r.underlay()
 	if err != nil {
 		return 0, err
 	}
 	mtu := r.podMTU(under)
+	if maxMTU > 0 {
+		mtu = min(mtu, maxMTU)
+	}
 	var want netlink.Link
 	if r.cfg.Ethernet {
 		want = &netlink.Macvlan{LinkAttrs: netlink.NewLinkAttrs(), Mode: netlink.MACVLAN_MODE_PRIVATE}
@@ -70,7 +73,7 @@ func (r *Router) UnderlayMTU() (int, error) {
 	return mtuOf(link), nil
 }
 
-// podMTU is the MTU of the overlay, and of new pods.
+// podMTU is the largest packet of a pod that a device carries.
 func (r *Router) podMTU(under netlink.Link) int {
 	if r.cfg.Ethernet {
 		return mtuOf(under)

@@ -52,9 +52,10 @@ func TestSetRepairs(t *testing.T) {
 			}
 		},
 		"rules": func(s *site) {
-			for _, rule := range s.r.rules(nil) {
-				require.NoError(s.t, s.nl.RuleDel(rule))
-			}
+			rules, _, err := s.r.listRules()
+			require.NoError(s.t, err)
+			require.NotEmpty(s.t, rules)
+			require.NoError(s.t, s.r.deleteRules(rules))
 		},
 		"neighbours":         func(s *site) { flush(s, netlink.FAMILY_V4); flush(s, netlink.FAMILY_V6) },
 		"forwarding entries": func(s *site) { flush(s, unix.AF_BRIDGE) },

@@ -35,6 +35,8 @@ type Config struct {
 	// Tunnelled is the per-packet overhead of the tunnels under the overlay, in bytes, or 0 if there are none. With tunnels,
 	// overlay packets leave this host only through the devices passed to Set.
 	Tunnelled int
+	// NodeCIDR is the network for nodes behind NAT, if it is known. If it contains Underlay, Open gives the host that address.
+	NodeCIDR netip.Prefix
 	// Gateway lets hosts outside the mesh reach any pod through this node. Pods see this node's address and reply through it.
 	Gateway bool
 	// Ethernet means that all nodes share one Ethernet segment, which carries pod packets directly instead of over VXLAN.
@@ -127,6 +129,11 @@ func Open(ctx context.Context, cfg Config) (*Router, error) {
 	}
 	for _, step := range []func(context.Context) error{r.forwarding, r.adopt} {
 		if err := step(ctx); err != nil {
+			return nil, errors.Join(err, r.Close())
+		}
+	}
+	if cfg.NodeCIDR.Contains(cfg.Underlay) {
+		if err := r.prepareNodes(cfg.NodeCIDR); err != nil {
 			return nil, errors.Join(err, r.Close())
 		}
 	}
@@ -233,7 +240,7 @@ func (r *Router) Teardown(ctx context.Context) error {
 	r.mu.Lock()
 	r.desired, r.overlay, r.mtu, r.sentOn = index{}, 0, 0, map[netip.Addr]netip.Addr{}
 	r.mu.Unlock()
-	errs = append(errs, r.removeOverlay(), r.removeRules(), r.removeRoutes(), r.removeClients())
+	errs = append(errs, r.removeOverlay(), r.removeRules(), r.removeRoutes(), r.removeClients(), r.removeOwnAddress())
 	r.clusterFilter = clusterFilter{}
 	errs = append(errs, r.setProxies(routed), nft.RemoveTable(int(r.ns), clustersTable()), nft.RemoveTable(int(r.ns), anchorsTable()))
 	return errors.Join(errs...)

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// rules returns the policy routing rules for our tables, in the order of those. others are the rules of other programs.
-func (r *Router) rules(others []netlink.Rule) []*netlink.Rule {
+// rules returns the policy routing rules for our tables, without their priorities.
+func (r *Router) rules() []*netlink.Rule {
 	here, mesh, peers := netlink.NewRule(), netlink.NewRule(), netlink.NewRule()
 	here.Table, here.IifName = TableHere, Device
 	mesh.Table = TableMesh
@@ -34,17 +34,13 @@ func (r *Router) rules(others []netlink.Rule) []*netlink.Rule {
 			all = append(all, &rule)
 		}
 	}
-	first := firstPriority(others)
-	for _, rule := range all {
-		rule.Priority = first + rule.Table - TableHere
-	}
 	return all
 }
 
 // firstPriority returns the priority of our first rule: its table's number, unless a rule ahead of that could take pods' packets.
 // A VPN's does. No fixed number beats them all, because wg-quick has the kernel put its rules ahead of all others.
 func firstPriority(others []netlink.Rule) int {
-	const count = tableMovable - TableHere + 1
+	const count = tableNodes - TableHere + 1
 	first, local := TableHere, 0
 	for _, rule := range others {
 		if rule.Table == unix.RT_TABLE_LOCAL && rule.Mark == 0 {
@@ -61,7 +57,10 @@ func firstPriority(others []netlink.Rule) int {
 }
 
 // setRules adds missing rules, and removes unwanted rules that have our protocol or point to our tables.
-func (r *Router) setRules() error {
+func (r *Router) setRules() error { return r.reconcileRules(r.rules, false) }
+
+// reconcileRules does that either for tableNodes or for all other tables. The rules get the order of their tables.
+func (r *Router) reconcileRules(rules func() []*netlink.Rule, nodes bool) error {
 	r.ruling.Lock()
 	defer r.ruling.Unlock()
 	have, others, err := r.listRules()
@@ -69,7 +68,10 @@ func (r *Router) setRules() error {
 		return err
 	}
 	var errs []error
-	for _, want := range r.rules(others) {
+	first := firstPriority(others)
+	have = slices.DeleteFunc(have, func(rule netlink.Rule) bool { return (rule.Table == tableNodes) != nodes })
+	for _, want := range rules() {
+		want.Priority = first + want.Table - TableHere
 		if i := indexRule(have, want); i >= 0 {
 			have = append(have[:i], have[i+1:]...)
 			continue

@@ -42,7 +42,7 @@ func (r *Router) Set(ctx context.Context, d Desired) error {
 	if err = errors.Join(err, errs[0]); err != nil && r.cfg.Tunnelled > 0 {
 		return err // never send unencrypted
 	}
-	overlay, err := r.setOverlay(peers)
+	overlay, err := r.setOverlay(peers, next.maxMTU)
 	if err != nil {
 		return err
 	}
@@ -312,7 +312,7 @@ func (r *Router) localState(addr netip.Addr) localState {
 }
 
 func (r *Router) removeRoutes() error {
-	have, err := r.routesOf(TableHere, TableMesh, TablePeers, TableTunnels, tableClusters, tableMovable)
+	have, err := r.routesOf(TableHere, TableMesh, TablePeers, TableTunnels, tableClusters, tableMovable, tableNodes)
 	errs := []error{err, r.removePluginRoutes(netip.Prefix{})}
 	for _, rt := range have {
 		errs = append(errs, r.drop(&rt))

@@ -20,23 +20,31 @@ func (r *Router) setTunnels(x index, peers map[string]netip.Addr) (stale routes,
 		return nil, err
 	}
 	for _, underlay := range peers {
-		none := unreachable(TableTunnels, netip.PrefixFrom(underlay, underlay.BitLen()))
-		none.Priority = 1
-		want := []*netlink.Route{none}
-		if device := x.tunnels[underlay]; device != "" {
-			link, err := r.host.LinkByName(device)
-			if err == nil {
-				want = append(want, r.route(TableTunnels, underlay, hop{device: link.Attrs().Index}))
-			} else if !errors.As(err, &netlink.LinkNotFoundError{}) {
-				return nil, fmt.Errorf("reading the tunnel to %v: %w", underlay, err)
-			}
-		}
-		for _, rt := range want {
-			if err := r.put(rt, stale); err != nil {
-				return nil, err
-			}
-			delete(stale, keyOf(rt))
+		if err := r.routeThrough(TableTunnels, underlay, x.tunnels[underlay], stale); err != nil {
+			return nil, err
 		}
 	}
 	return stale, nil
+}
+
+// routeThrough routes a node's address into a tunnel, if that exists, and takes those routes out of stale.
+func (r *Router) routeThrough(table int, node netip.Addr, device string, stale routes) error {
+	none := unreachable(table, netip.PrefixFrom(node, node.BitLen()))
+	none.Priority = 1
+	want := []*netlink.Route{none}
+	if device != "" {
+		link, err := r.host.LinkByName(device)
+		if err == nil {
+			want = append(want, r.route(table, node, hop{device: link.Attrs().Index}))
+		} else if !errors.As(err, &netlink.LinkNotFoundError{}) {
+			return fmt.Errorf("reading the tunnel to %v: %w", node, err)
+		}
+	}
+	for _, rt := range want {
+		if err := r.put(rt, stale); err != nil {
+			return err
+		}
+		delete(stale, keyOf(rt))
+	}
+	return nil
 }

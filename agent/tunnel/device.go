@@ -16,6 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 	"golang.zx2c4.com/wireguard/wgctrl"
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
+
+	"github.com/drover-mesh/drover/internal/traversal"
 )
 
 // keepalive is the persistent keepalive interval that wg(8) recommends. It keeps a tunnel through NAT open, and makes two ends
@@ -29,7 +31,7 @@ const queue = 8192
 // setDevice creates and configures an end's device.
 func (t *Tunnels) setDevice(ctx context.Context, e *end, mtu int) error {
 	name := e.device()
-	if err := t.ensure(ctx, name); err != nil {
+	if err := t.ensure(ctx, e); err != nil {
 		return err
 	}
 	client, err := wgctrl.New()
@@ -42,11 +44,11 @@ func (t *Tunnels) setDevice(ctx context.Context, e *end, mtu int) error {
 		return fmt.Errorf("reading it: %w", err)
 	}
 	if device.Type == wgtypes.Userspace {
-		if err := t.watch(e); err != nil {
+		if err := t.watch(&e.watched, filepath.Join(controls, name+".sock")); err != nil {
 			return err
 		}
 	}
-	if change, needed := e.change(device, t.peers); needed {
+	if change, needed := e.change(device, t.peers, t.cfg.NAT.Hidden); needed {
 		if err := client.ConfigureDevice(name, change); err != nil {
 			return fmt.Errorf("configuring it: %w", err)
 		}
@@ -63,10 +65,32 @@ func (t *Tunnels) setDevice(ctx context.Context, e *end, mtu int) error {
 	return raise(name, mtu)
 }
 
-// ensure creates the device if it does not exist.
-func (t *Tunnels) ensure(ctx context.Context, name string) error {
-	_, err := netlink.LinkByName(name)
-	if !errors.As(err, &netlink.LinkNotFoundError{}) {
+// ensure creates the device if it does not exist, or is of the wrong kind. It gives a hidden node's process its plan.
+func (t *Tunnels) ensure(ctx context.Context, e *end) error {
+	name, hidden := e.device(), t.cfg.NAT.Hidden
+	if t.cfg.NAT.RunDir != "" {
+		_, err := traversal.Call(ctx, t.socketOf(e), t.plan(e))
+		if findsPaths := !errors.Is(err, traversal.ErrNotRunning); findsPaths && hidden {
+			return err
+		} else if findsPaths || hidden {
+			if err := removeDevice(name); err != nil {
+				return err
+			}
+		}
+	}
+	link, err := netlink.LinkByName(name)
+	if err == nil && t.outdated(link) {
+		if err := netlink.LinkDel(link); err != nil {
+			return fmt.Errorf("replacing its process: %w", err)
+		}
+	} else if !errors.As(err, &netlink.LinkNotFoundError{}) {
+		return err
+	}
+	e.unwatch()
+	if hidden {
+		if err = start(ctx, slices.Concat(t.cfg.Program, []string{"--device", name, "--control", t.socketOf(e)})); err == nil {
+			_, err = traversal.Call(ctx, t.socketOf(e), t.plan(e))
+		}
 		return err
 	}
 	attrs := netlink.NewLinkAttrs()
@@ -79,28 +103,48 @@ func (t *Tunnels) ensure(ctx context.Context, name string) error {
 	return start(ctx, append(slices.Clone(t.cfg.Program), "--device", name))
 }
 
+// outdated reports whether a device belongs to an older release's process, and must carry what that can't: IPv6 beside IPv4, and TCP
+// outside VXLAN.
+func (t *Tunnels) outdated(link netlink.Link) bool {
+	return link.Type() == "tuntap" && link.Attrs().Alias != processAlias &&
+		slices.ContainsFunc(t.peers, func(p Peer) bool { return p.Hidden || len(p.Endpoints) > 0 })
+}
+
+// endpoint returns where WireGuard sends a peer's first packets, or the zero value. On a hidden node it only names the peer.
+func (p Peer) endpoint(port uint16, hidden bool) netip.AddrPort {
+	switch {
+	case hidden:
+	case p.Hidden || p.Unresolved:
+		return netip.AddrPort{}
+	case len(p.Endpoints) > 0:
+		return netip.AddrPortFrom(p.Endpoints[0], port)
+	}
+	return netip.AddrPortFrom(p.Underlay, port)
+}
+
 // change returns the configuration that a device is missing. It leaves correct peers alone, because an update would end their
 // sessions.
-func (e *end) change(device *wgtypes.Device, peers []Peer) (c wgtypes.Config, needed bool) {
+func (e *end) change(device *wgtypes.Device, peers []Peer, hidden bool) (c wgtypes.Config, needed bool) {
 	if device.PrivateKey != e.private {
 		c.PrivateKey = &e.private
 	}
 	if port := int(e.Port); device.ListenPort != port {
 		c.ListenPort = &port
 	}
-	want := map[wgtypes.Key]wgtypes.PeerConfig{}
+	want, aimed := map[wgtypes.Key]wgtypes.PeerConfig{}, map[wgtypes.Key]netip.AddrPort{}
 	for _, p := range peers {
 		other, ok := p.end(e.Generation)
 		key, err := wgtypes.ParseKey(other.Key)
 		if !ok || err != nil {
 			continue
 		}
-		every := keepalive
-		want[key] = wgtypes.PeerConfig{
-			PublicKey: key, Endpoint: net.UDPAddrFromAddrPort(netip.AddrPortFrom(p.Underlay, other.Port)),
-			PersistentKeepaliveInterval: &every, ReplaceAllowedIPs: true,
-			AllowedIPs: []net.IPNet{{IP: p.Underlay.AsSlice(), Mask: net.CIDRMask(32, 32)}},
+		config := wgtypes.PeerConfig{
+			PublicKey: key, ReplaceAllowedIPs: true, AllowedIPs: []net.IPNet{{IP: p.Underlay.AsSlice(), Mask: net.CIDRMask(32, 32)}},
 		}
+		if aimed[key] = p.endpoint(other.Port, hidden); aimed[key].IsValid() {
+			config.Endpoint, config.PersistentKeepaliveInterval = net.UDPAddrFromAddrPort(aimed[key]), new(keepalive)
+		}
+		want[key] = config
 	}
 	for _, have := range device.Peers {
 		p, ok := want[have.PublicKey]
@@ -108,13 +152,26 @@ func (e *end) change(device *wgtypes.Device, peers []Peer) (c wgtypes.Config, ne
 		case !ok:
 			c.Peers = append(c.Peers, wgtypes.PeerConfig{PublicKey: have.PublicKey, Remove: true})
 		case len(have.AllowedIPs) == 1 && have.AllowedIPs[0].String() == p.AllowedIPs[0].String():
-			delete(want, have.PublicKey)
+			if delete(want, have.PublicKey); e.misaimed(have, aimed[have.PublicKey]) {
+				p.ReplaceAllowedIPs, p.AllowedIPs = false, nil
+				c.Peers = append(c.Peers, p)
+			}
 		}
 	}
+	e.aimed = aimed
 	for _, p := range want {
 		c.Peers = append(c.Peers, p)
 	}
 	return c, c.PrivateKey != nil || c.ListenPort != nil || len(c.Peers) > 0
+}
+
+// misaimed reports whether a peer needs another endpoint. One that WireGuard has learned stays while it works.
+func (e *end) misaimed(have wgtypes.Peer, want netip.AddrPort) bool {
+	if !want.IsValid() || have.Endpoint != nil && have.Endpoint.String() == want.String() {
+		return false
+	}
+	before, known := e.aimed[have.PublicKey]
+	return known && before != want || time.Since(have.LastHandshakeTime) > silence
 }
 
 // raise brings a device up. Reverse path filtering is off, because decrypted packets have the sender's underlay address, which
@@ -146,12 +203,12 @@ func raise(name string, mtu int) error {
 	return netlink.LinkSetUp(link)
 }
 
-// watch signals Due when the process of a user-space device exits. It detects that through a connection to the control socket.
-func (t *Tunnels) watch(e *end) error {
+// watch signals Due when a process exits. It detects that through a connection to its control socket.
+func (t *Tunnels) watch(e *watched, socket string) error {
 	if e.control != nil {
 		return nil
 	}
-	conn, err := net.Dial("unix", filepath.Join(controls, e.device()+".sock"))
+	conn, err := net.Dial("unix", socket)
 	if err != nil {
 		return fmt.Errorf("reaching its process: %w", err)
 	}
@@ -172,7 +229,7 @@ func (t *Tunnels) watch(e *end) error {
 	return nil
 }
 
-func (e *end) unwatch() {
+func (e *watched) unwatch() {
 	if e.control != nil {
 		_ = e.control.Close() // nothing was written
 		e.control = nil

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -31,9 +32,15 @@ type end struct {
 	slot    int // selects the device, key file and port
 	private wgtypes.Key
 
-	left    bool                 // this node has switched to the newer end
-	met     map[string]peerTimes // by the peer's public key
-	control net.Conn             // to the user-space process; nil for a kernel device, or after the process exits
+	left  bool                           // this node has switched to the newer end
+	met   map[string]peerTimes           // by the peer's public key
+	aimed map[wgtypes.Key]netip.AddrPort // the endpoint that each peer was last given
+	watched
+}
+
+// watched is a process that outlives the agent.
+type watched struct {
+	control net.Conn // nil for a kernel device, or after the process exits
 }
 
 // peerTimes records when a peer's key was first seen on the device, and the time of the last handshake.

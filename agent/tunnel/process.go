@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 	"golang.zx2c4.com/wireguard/conn"
 	"golang.zx2c4.com/wireguard/device"
@@ -19,12 +20,15 @@ import (
 	"golang.zx2c4.com/wireguard/tun"
 
 	"github.com/drover-mesh/drover/agent/tunnel/offload"
+	"github.com/drover-mesh/drover/internal/traversal"
 )
 
 // controls is the directory of the control sockets of user-space WireGuard devices. wg(8) uses it too.
 const controls = "/var/run/wireguard"
 
 const (
+	// processAlias marks the device of a process that works with nodes behind NAT.
+	processAlias = "drover tunnel 2"
 	// ready is the line that the process prints once its device works.
 	ready = "ready"
 	// startWithin is the timeout for that line.
@@ -62,19 +66,46 @@ func start(ctx context.Context, command []string) error {
 
 // Run is the main function of a user-space WireGuard device with the given name. It prints one line to standard output when it
 // is ready, and returns when the device is removed.
-func Run(name string) error {
-	// All pods on this host depend on this process. If the write is not permitted, the OOM killer may end it, and the agent
-	// restarts it.
-	_ = os.WriteFile("/proc/self/oom_score_adj", []byte("-1000"), 0)
+func Run(name string) error { return run(name, new(traversal.Socket), func(*device.Device) {}) }
+
+// RunHidden is Run for a node that accepts no connections. It takes the plans for its paths at the socket control.
+func RunHidden(name, control string) error {
+	listener, err := traversal.ListenControl(control)
+	if err != nil {
+		return err
+	}
+	defer listener.Close()
+	var d *device.Device
+	bind := traversal.NewBind(func(key []byte) {
+		if peer := d.LookupPeer(device.NoisePublicKey(key)); peer != nil {
+			peer.SendKeepalive()
+		}
+	})
+	return run(name, bind, func(made *device.Device) {
+		d = made
+		d.DisableSomeRoamingForBrokenMobileSemantics() // endpoints only name the peers
+		go traversal.Serve(listener, bind)
+	})
+}
+
+// avoidOOMKiller is for a process that pods depend on. If the write is not permitted, the agent restarts the process after a kill.
+func avoidOOMKiller() { _ = os.WriteFile("/proc/self/oom_score_adj", []byte("-1000"), 0) }
+
+func run(name string, bind conn.Bind, made func(*device.Device)) error {
+	avoidOOMKiller()
 	link, err := tun.CreateTUN(name, device.DefaultMTU)
 	if err != nil {
 		return fmt.Errorf("making device %s: %w", name, err)
 	}
+	if err := netlink.LinkSetAlias(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: name}}, processAlias); err != nil {
+		return fmt.Errorf("marking device %s: %w", name, err)
+	}
 	if link, err = offload.Over(link); err != nil {
 		return fmt.Errorf("making device %s: %w", name, err)
 	}
-	d := device.NewDevice(link, conn.NewDefaultBind(), device.NewLogger(device.LogLevelError, name+": "))
+	d := device.NewDevice(link, bind, device.NewLogger(device.LogLevelError, name+": "))
 	defer d.Close()
+	made(d)
 	socket, err := ipc.UAPIOpen(name)
 	if err != nil {
 		return fmt.Errorf("opening the control of %s: %w", name, err)

@@ -28,6 +28,7 @@ type Config struct {
 	VNI     uint32       // its network identifier
 	Program []string     // command that runs a user-space tunnel; `--device NAME` is appended. See Run
 	Log     *slog.Logger // for events that are not returned as errors
+	NAT     NAT
 }
 
 // Peer is another node.
@@ -35,6 +36,11 @@ type Peer struct {
 	Node     string
 	Underlay netip.Addr     // IPv4; also the source address of its packets inside the tunnel
 	Tunnels  []state.Tunnel // as published in the committed state
+
+	// Endpoints are where its tunnel is reached, the likeliest first, if that is not at Underlay. Unresolved means that they are not
+	// known yet. A Hidden peer has none: it opens the tunnel, and registers at each peer that is a Relay.
+	Endpoints                 []netip.Addr
+	Unresolved, Hidden, Relay bool
 }
 
 // Tunnels manages this host's tunnel ends. The devices remain after Close.
@@ -46,13 +52,15 @@ type Tunnels struct {
 	guard func() error
 	set   func(ctx context.Context, e *end, mtu int) error
 
-	mu      sync.Mutex
-	ends    []*end // the older first
-	peers   []Peer // of the last Set
-	by      map[string]string
-	checked time.Time // time of the last successful reconcile; zero if one is needed
-	guarded bool
-	watches sync.WaitGroup
+	mu       sync.Mutex
+	ends     []*end // the older first
+	peers    []Peer // of the last Set
+	by       map[string]string
+	checked  time.Time // time of the last successful reconcile; zero if one is needed
+	guarded  bool
+	relay    watched
+	relayErr error
+	watches  sync.WaitGroup
 }
 
 // Open loads this host's keys, or generates the first key.
@@ -75,6 +83,7 @@ func (t *Tunnels) Close() error {
 	for _, e := range t.ends {
 		e.unwatch()
 	}
+	t.relay.unwatch()
 	t.mu.Unlock()
 	t.watches.Wait()
 	return nil
@@ -179,6 +188,9 @@ func (t *Tunnels) Set(ctx context.Context, mtu int, peers []Peer) (map[string]st
 	}
 	t.choose()
 	errs = append(errs, t.retire())
+	if t.relayErr = t.setRelay(ctx); t.relayErr != nil { // the tunnels work without it
+		t.relayErr = fmt.Errorf("the relay for nodes behind NAT does not run: %w", t.relayErr)
+	}
 	err := errors.Join(errs...)
 	if err == nil {
 		t.checked = time.Now()
@@ -187,7 +199,8 @@ func (t *Tunnels) Set(ctx context.Context, mtu int, peers []Peer) (map[string]st
 }
 
 func samePeer(a, b Peer) bool {
-	return a.Node == b.Node && a.Underlay == b.Underlay && slices.Equal(a.Tunnels, b.Tunnels)
+	return a.Node == b.Node && a.Underlay == b.Underlay && slices.Equal(a.Tunnels, b.Tunnels) &&
+		slices.Equal(a.Endpoints, b.Endpoints) && a.Unresolved == b.Unresolved && a.Hidden == b.Hidden && a.Relay == b.Relay
 }
 
 // follow creates an end of the newest generation that any peer has.

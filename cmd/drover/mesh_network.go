@@ -21,6 +21,7 @@ type networkSettings struct {
 	LoadBalancerPool []string `json:"load_balancer_pool"`
 	Egress           bool     `json:"egress"`
 	NoMasquerade     []string `json:"no_masquerade"`
+	NodeCIDR         string   `json:"node_cidr,omitempty"`
 }
 
 func (c *cli) meshNetwork() *cobra.Command {
@@ -38,6 +39,7 @@ would lose its address. It needs feature level 5.`,
 	pool := flags.StringSlice("load-balancer-pool", nil, "`CIDRs` for LoadBalancer Services")
 	egress := flags.Bool("egress", false, "masquerade what pods send out of the mesh")
 	exempt := flags.StringSlice("no-masquerade", nil, "destination `CIDRs` that see a pod's own address")
+	nodes := flags.String("node-cidr", "", "`CIDR` for nodes behind NAT, before the first one joins")
 	cmd.RunE = c.query(func(ctx context.Context, client *api.Client, _ []string) (err error) {
 		s := &droverv1.NetworkSettings{}
 		if flags.Changed("service-cidr") {
@@ -52,6 +54,9 @@ would lose its address. It needs feature level 5.`,
 		if flags.Changed("no-masquerade") {
 			s.NoMasquerade = &droverv1.PrefixList{Prefixes: *exempt}
 		}
+		if flags.Changed("node-cidr") {
+			s.NodeCidr = nodes
+		}
 		if proto.Size(s) == 0 {
 			s, err = client.GetNetwork(ctx)
 		} else {
@@ -62,7 +67,7 @@ would lose its address. It needs feature level 5.`,
 		}
 		out := networkSettings{
 			ServiceCIDR: s.GetServiceCidr(), LoadBalancerPool: append([]string{}, s.GetLoadBalancerPool().GetPrefixes()...),
-			Egress: s.GetEgress(), NoMasquerade: append([]string{}, s.GetNoMasquerade().GetPrefixes()...),
+			Egress: s.GetEgress(), NoMasquerade: append([]string{}, s.GetNoMasquerade().GetPrefixes()...), NodeCIDR: s.GetNodeCidr(),
 		}
 		return c.print(out, out.write)
 	})
@@ -77,5 +82,8 @@ func (n networkSettings) write(w io.Writer) error {
 	}
 	_, err := fmt.Fprintf(w, "Service CIDR:        %s\nLoad balancer pool:  %s\nEgress:              %s\nNo masquerade:       %s\n",
 		list(n.ServiceCIDR), list(n.LoadBalancerPool...), egress, list(n.NoMasquerade...))
+	if err == nil && n.NodeCIDR != "" {
+		_, err = fmt.Fprintf(w, "Node CIDR:           %s\n", list(n.NodeCIDR))
+	}
 	return err
 }

@@ -15,9 +15,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/drover-mesh/drover/agent"
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/configs"
 	"github.com/drover-mesh/drover/internal/backup"
+	"github.com/drover-mesh/drover/transport"
 )
 
 const restoringMesh = "restoring the mesh"
@@ -27,6 +29,7 @@ type meshRestorer struct {
 	joiningNode
 	passphraseFile, keyFile, accept string
 	lost                            []string
+	waiting                         func(why string)
 }
 
 // meshRestoreResult is the output of drover mesh restore.
@@ -53,6 +56,11 @@ is named with --lost. In a strict mesh, it first shows what the nodes report for
 			}
 			ctx, stop := signal.NotifyContext(cmd.Context(), interrupts()...)
 			defer stop()
+			n.waiting = func(why string) {
+				if !c.structured() {
+					fmt.Fprintln(c.err, "waiting: "+why)
+				}
+			}
 			r, err := n.restore(ctx, c.machine, args[0])
 			if r.Plan != nil {
 				err = cmp.Or(c.print(r, func(w io.Writer) error { return r.write(w, n.howToStart()) }), err)
@@ -69,6 +77,7 @@ is named with --lost. In a strict mesh, it first shows what the nodes report for
 	f.StringSliceVar(&n.lost, "lost", nil, "`nodes` to remove; their hosts must be off")
 	f.StringVar(&n.accept, "accept", "", "`digest` of the changes that you have reviewed")
 	f.StringVar(&n.address, "address", "", "UDP `IP:PORT` that peers connect to (default: the outgoing IP)")
+	f.StringSliceVar(&n.public, "endpoint", nil, "public IP address or DNS `name` of this host, if not those of the old one; repeatable")
 	f.StringVar(&n.config, "config", unitConfig, "configuration `file` to write")
 	f.BoolVar(&n.noStart, "no-start", false, "don't start the agent")
 	f.BoolVar(&n.noCheck, "no-check", false, "skip the host checks")
@@ -82,6 +91,12 @@ func (n *meshRestorer) settings(m machine, a *backup.Archive) (c configs.Config,
 		if other.Name != c.Node {
 			towards = other.Addr.Addr()
 		}
+	}
+	if len(n.public) > 0 {
+		c.Endpoints = n.public
+	}
+	if c.Tunnelled() && n.address == "" { // its address belongs to no host
+		n.address = c.Address.String()
 	}
 	if c.Address, err = n.peerAddress(m, towards); err != nil {
 		return c, api.Errorf(api.InvalidArgument, restoringMesh, "%w", err).WithCure("set --address, such as 192.0.2.10:7400")
@@ -140,6 +155,12 @@ func (n *meshRestorer) install(ctx context.Context, a *backup.Archive, config co
 		return nil, err
 	}
 	restore := backup.Restore{Archive: a, Key: key, Addr: config.Address.Addr(), Lost: n.lost, Now: time.Now()}
+	if a.View.Network().NodeCIDR.IsValid() {
+		restore.Through = func(identity *transport.Identity, survey func() error) error {
+			n.waiting(fmt.Sprintf("nodes behind NAT need up to %v to find this host", agent.TunnelWait))
+			return agent.WithTunnels(ctx, config, identity, a.View, survey)
+		}
+	}
 	plan, err := restore.Plan(ctx, files.draft)
 	if err != nil {
 		return nil, err

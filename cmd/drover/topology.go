@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
 	"github.com/drover-mesh/drover/cmd/internal/ui"
+	"github.com/drover-mesh/drover/internal/traversal"
 	"github.com/drover-mesh/drover/internal/units"
 )
 
@@ -24,7 +26,8 @@ func (c *cli) topologyCommand() *cobra.Command {
 		Long: `Shows what placement knows about the network: the round trip and the rate between each two nodes, and the traffic
 between pods. Outside clients appear at the node where their packets enter the mesh. -o wide adds what each pod uses.
 
-A round trip with ~ is an estimate. A link has a rate once a move has used it.`,
+A round trip with ~ is an estimate. A link has a rate once a move has used it. With nodes behind NAT, PATH says
+whether two nodes talk directly, or which node relays for them and why.`,
 		Example: "  drover topology\n  drover topology redis -o wide\n  drover topology --node ams -o json",
 		Args:    argCount(0, 1),
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
@@ -47,8 +50,13 @@ A round trip with ~ is an estimate. A link has a rate once a move has used it.`,
 
 func writeTopology(w io.Writer, t *droverv1.GetTopologyResponse, wide bool) error {
 	var links, traffic, pods [][]string
+	linkHeadings := []string{"FROM", "TO", "ROUND TRIP", "RATE", "RATE BACK"}
+	if slices.ContainsFunc(t.GetLinks(), func(l *droverv1.NodeLink) bool { return l.GetPath() != nil }) {
+		linkHeadings = append(linkHeadings, "PATH")
+	}
 	for _, l := range t.GetLinks() {
-		links = append(links, []string{l.GetA(), l.GetB(), linkRTT(l.GetRttMs(), l.GetEstimated()), knownRate(l.GetRateAb()), knownRate(l.GetRateBa())})
+		row := []string{l.GetA(), l.GetB(), linkRTT(l.GetRttMs(), l.GetEstimated()), knownRate(l.GetRateAb()), knownRate(l.GetRateBa()), linkPath(l.GetPath())}
+		links = append(links, row[:len(linkHeadings)])
 	}
 	var total, crossSite float64
 	for _, f := range t.GetTraffic() {
@@ -72,7 +80,7 @@ func writeTopology(w io.Writer, t *droverv1.GetTopologyResponse, wide bool) erro
 		headings []string
 		rows     [][]string
 	}{
-		{[]string{"FROM", "TO", "ROUND TRIP", "RATE", "RATE BACK"}, links},
+		{linkHeadings, links},
 		{[]string{"POD", "NODE", "PEER", "PEER NODE", "ROUND TRIP", "TRAFFIC", "PACKETS/S"}, traffic},
 		{[]string{"POD", "NODE", "CPU", "CPU P95", "MEMORY", "MEMORY P95", "STATE"}, pods},
 	} {
@@ -92,6 +100,13 @@ func writeTopology(w io.Writer, t *droverv1.GetTopologyResponse, wide bool) erro
 	}
 	_, err := fmt.Fprintf(w, "Traffic in the last %s: %s\n", time.Duration(t.GetWindowMs())*time.Millisecond, summary)
 	return err
+}
+
+func linkPath(p *droverv1.NodePath) string {
+	if p.GetKind() == traversal.Relayed {
+		return "relayed by " + p.GetRelay() + ": " + p.GetReason()
+	}
+	return cmp.Or(p.GetKind(), traversal.Direct)
 }
 
 func linkRTT(ms float64, estimated bool) string {

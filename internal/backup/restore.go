@@ -27,6 +27,8 @@ type Restore struct {
 	// Lost are the nodes that are removed instead of asked.
 	Lost []string
 	Now  time.Time
+	// Through, if set, runs the survey of the nodes while this host can reach them.
+	Through func(identity *transport.Identity, survey func() error) error
 }
 
 // enrolment revokes every earlier host of this name. The time is higher than their generations, also those that the backup lacks.
@@ -51,7 +53,12 @@ func (r Restore) Plan(ctx context.Context, scratch string) (*Plan, error) {
 		return nil, err
 	}
 	s := survey{archive: r.Archive, lost: r.Lost, ask: caller{identity, r.Addr}.ask}
-	if err := s.run(ctx); err != nil {
+	if r.Through != nil {
+		err = r.Through(identity, func() error { return s.run(ctx) })
+	} else {
+		err = s.run(ctx)
+	}
+	if err != nil {
 		return nil, err
 	}
 	return s.plan()

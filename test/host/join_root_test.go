@@ -23,11 +23,22 @@ import (
 // bare starts a lab of hosts on which nobody has done anything yet.
 func bare(t *testing.T, name string, sites int) *mesh {
 	t.Helper()
+	return bareLab(t, lab.Options{Name: name, Sites: sites})
+}
+
+func bareLab(t *testing.T, o lab.Options) *mesh {
+	t.Helper()
 	t.Parallel()
-	l, err := lab.Up(t.Context(), lab.Options{Name: name, Sites: sites, Bare: true, Executable: executable, Conditions: normal}, func(string) {})
+	o.Bare, o.Executable, o.Conditions = true, executable, normal
+	l, err := lab.Up(t.Context(), o, func(string) {})
 	require.NoError(t, err)
 	m := &mesh{Lab: l, clients: map[string]*api.Client{}}
-	t.Cleanup(func() { require.NoError(t, m.end()) })
+	t.Cleanup(func() {
+		if t.Failed() {
+			m.keepLogs()
+		}
+		require.NoError(t, m.end())
+	})
 	return m
 }
 

@@ -59,6 +59,7 @@ func runAll(m *testing.M) (code int, err error) {
 		demoName, tourName, joinName, backupName, rotateName, tunnelName, egressName, strictName, rolesName, routedName, bgpName, tracedName, faultsName,
 		benchName, alarmName, lossyName, followName, shotName, shortName, longName, initName, rebootName, emptyName, powerName, absentName, localName,
 		leftName, readerName, updateName, offlineName, aloneName, quotaName, standbyName, sqliteName, exampleName,
+		natPairsName, natTroubleName, natShownName, natBootName, natRefusedName, natJoinName, natFirstName, natRestoreName, firewalldName, vpnName,
 	}, meshNames...)
 	before, err := lab.Snapshot(labs...)
 	if err != nil {
@@ -140,6 +141,17 @@ var (
 	standbyName = testlab.Name("standby")
 	sqliteName  = testlab.Name("sqlite")
 	rebootName  = testlab.Name("reboot")
+
+	natPairsName   = testlab.Name("pairs")
+	natTroubleName = testlab.Name("router")
+	natShownName   = testlab.Name("relay")
+	natBootName    = testlab.Name("natup")
+	natRefusedName = testlab.Name("deny")
+	natJoinName    = testlab.Name("natin")
+	natFirstName   = testlab.Name("first")
+	firewalldName  = testlab.Name("fwd")
+	natRestoreName = testlab.Name("natold")
+	vpnName        = testlab.Name("vpn")
 )
 
 // normal is the network between the sites, as in the demonstration.

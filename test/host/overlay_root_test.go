@@ -108,7 +108,7 @@ type wire struct {
 func (m *mesh) overhear(t *testing.T, site string) *wire {
 	t.Helper()
 	w := &wire{t: t, done: make(chan struct{}), ports: map[uint16]int{}}
-	nodes := map[string]bool{}
+	nodes := map[string]bool{"192.168.1.10": true} // behind any router
 	for _, s := range m.Sites() {
 		nodes[s.Address.String()] = true
 	}

@@ -66,7 +66,9 @@ type NetworkSettings struct {
 	// Whether nodes masquerade the packets that pods send out of the mesh.
 	Egress *bool `protobuf:"varint,3,opt,name=egress,proto3,oneof" json:"egress,omitempty"`
 	// The destinations that see a pod's own address.
-	NoMasquerade  *PrefixList `protobuf:"bytes,4,opt,name=no_masquerade,json=noMasquerade,proto3" json:"no_masquerade,omitempty"`
+	NoMasquerade *PrefixList `protobuf:"bytes,4,opt,name=no_masquerade,json=noMasquerade,proto3" json:"no_masquerade,omitempty"`
+	// Where the addresses of nodes behind NAT come from. It is unset until it is needed.
+	NodeCidr      *string `protobuf:"bytes,5,opt,name=node_cidr,json=nodeCidr,proto3,oneof" json:"node_cidr,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -129,6 +131,13 @@ func (x *NetworkSettings) GetNoMasquerade() *PrefixList {
 	return nil
 }
 
+func (x *NetworkSettings) GetNodeCidr() string {
+	if x != nil && x.NodeCidr != nil {
+		return *x.NodeCidr
+	}
+	return ""
+}
+
 type PrefixList struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// At most 64 IPv4 prefixes, such as "192.0.2.0/24".
@@ -179,14 +188,17 @@ var File_network_proto protoreflect.FileDescriptor
 const file_network_proto_rawDesc = "" +
 	"\n" +
 	"\rnetwork.proto\x12\tdrover.v1\"\x13\n" +
-	"\x11GetNetworkRequest\"\xf3\x01\n" +
+	"\x11GetNetworkRequest\"\xa3\x02\n" +
 	"\x0fNetworkSettings\x12&\n" +
 	"\fservice_cidr\x18\x01 \x01(\tH\x00R\vserviceCidr\x88\x01\x01\x12C\n" +
 	"\x12load_balancer_pool\x18\x02 \x01(\v2\x15.drover.v1.PrefixListR\x10loadBalancerPool\x12\x1b\n" +
 	"\x06egress\x18\x03 \x01(\bH\x01R\x06egress\x88\x01\x01\x12:\n" +
-	"\rno_masquerade\x18\x04 \x01(\v2\x15.drover.v1.PrefixListR\fnoMasqueradeB\x0f\n" +
+	"\rno_masquerade\x18\x04 \x01(\v2\x15.drover.v1.PrefixListR\fnoMasquerade\x12 \n" +
+	"\tnode_cidr\x18\x05 \x01(\tH\x02R\bnodeCidr\x88\x01\x01B\x0f\n" +
 	"\r_service_cidrB\t\n" +
-	"\a_egress\"(\n" +
+	"\a_egressB\f\n" +
+	"\n" +
+	"_node_cidr\"(\n" +
 	"\n" +
 	"PrefixList\x12\x1a\n" +
 	"\bprefixes\x18\x01 \x03(\tR\bprefixes2\x9b\x01\n" +

@@ -174,8 +174,10 @@ type NodeLink struct {
 	// The round trip comes from network coordinates.
 	Estimated bool `protobuf:"varint,4,opt,name=estimated,proto3" json:"estimated,omitempty"`
 	// The bytes per second that a move gets from a to b, and back.
-	RateAb        float64 `protobuf:"fixed64,5,opt,name=rate_ab,json=rateAb,proto3" json:"rate_ab,omitempty"`
-	RateBa        float64 `protobuf:"fixed64,6,opt,name=rate_ba,json=rateBa,proto3" json:"rate_ba,omitempty"`
+	RateAb float64 `protobuf:"fixed64,5,opt,name=rate_ab,json=rateAb,proto3" json:"rate_ab,omitempty"`
+	RateBa float64 `protobuf:"fixed64,6,opt,name=rate_ba,json=rateBa,proto3" json:"rate_ba,omitempty"`
+	// Unset unless one of the nodes accepts no connections.
+	Path          *NodePath `protobuf:"bytes,7,opt,name=path,proto3" json:"path,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -252,6 +254,76 @@ func (x *NodeLink) GetRateBa() float64 {
 	return 0
 }
 
+func (x *NodeLink) GetPath() *NodePath {
+	if x != nil {
+		return x.Path
+	}
+	return nil
+}
+
+// NodePath is how a node behind NAT reaches another.
+type NodePath struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// "direct", "relayed" or "down".
+	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// The node that relays, and why one is needed.
+	Relay         string `protobuf:"bytes,2,opt,name=relay,proto3" json:"relay,omitempty"`
+	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodePath) Reset() {
+	*x = NodePath{}
+	mi := &file_topology_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodePath) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodePath) ProtoMessage() {}
+
+func (x *NodePath) ProtoReflect() protoreflect.Message {
+	mi := &file_topology_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodePath.ProtoReflect.Descriptor instead.
+func (*NodePath) Descriptor() ([]byte, []int) {
+	return file_topology_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *NodePath) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *NodePath) GetRelay() string {
+	if x != nil {
+		return x.Relay
+	}
+	return ""
+}
+
+func (x *NodePath) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 // PodTraffic is what a pod exchanges with one peer, in both directions.
 type PodTraffic struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -272,7 +344,7 @@ type PodTraffic struct {
 
 func (x *PodTraffic) Reset() {
 	*x = PodTraffic{}
-	mi := &file_topology_proto_msgTypes[3]
+	mi := &file_topology_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -284,7 +356,7 @@ func (x *PodTraffic) String() string {
 func (*PodTraffic) ProtoMessage() {}
 
 func (x *PodTraffic) ProtoReflect() protoreflect.Message {
-	mi := &file_topology_proto_msgTypes[3]
+	mi := &file_topology_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -297,7 +369,7 @@ func (x *PodTraffic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PodTraffic.ProtoReflect.Descriptor instead.
 func (*PodTraffic) Descriptor() ([]byte, []int) {
-	return file_topology_proto_rawDescGZIP(), []int{3}
+	return file_topology_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *PodTraffic) GetPod() string {
@@ -375,7 +447,7 @@ type MeasuredPod struct {
 
 func (x *MeasuredPod) Reset() {
 	*x = MeasuredPod{}
-	mi := &file_topology_proto_msgTypes[4]
+	mi := &file_topology_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -387,7 +459,7 @@ func (x *MeasuredPod) String() string {
 func (*MeasuredPod) ProtoMessage() {}
 
 func (x *MeasuredPod) ProtoReflect() protoreflect.Message {
-	mi := &file_topology_proto_msgTypes[4]
+	mi := &file_topology_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -400,7 +472,7 @@ func (x *MeasuredPod) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeasuredPod.ProtoReflect.Descriptor instead.
 func (*MeasuredPod) Descriptor() ([]byte, []int) {
-	return file_topology_proto_rawDescGZIP(), []int{4}
+	return file_topology_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *MeasuredPod) GetName() string {
@@ -453,7 +525,7 @@ type GetNodeMeasurementsRequest struct {
 
 func (x *GetNodeMeasurementsRequest) Reset() {
 	*x = GetNodeMeasurementsRequest{}
-	mi := &file_topology_proto_msgTypes[5]
+	mi := &file_topology_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -465,7 +537,7 @@ func (x *GetNodeMeasurementsRequest) String() string {
 func (*GetNodeMeasurementsRequest) ProtoMessage() {}
 
 func (x *GetNodeMeasurementsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_topology_proto_msgTypes[5]
+	mi := &file_topology_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -478,7 +550,7 @@ func (x *GetNodeMeasurementsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetNodeMeasurementsRequest.ProtoReflect.Descriptor instead.
 func (*GetNodeMeasurementsRequest) Descriptor() ([]byte, []int) {
-	return file_topology_proto_rawDescGZIP(), []int{5}
+	return file_topology_proto_rawDescGZIP(), []int{6}
 }
 
 type NodeMeasurements struct {
@@ -489,14 +561,16 @@ type NodeMeasurements struct {
 	Rates map[string]float64 `protobuf:"bytes,2,rep,name=rates,proto3" json:"rates,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"`
 	Flows []*MeasuredFlow    `protobuf:"bytes,3,rep,name=flows,proto3" json:"flows,omitempty"`
 	// The node's pods, and those that it ran recently.
-	Pods          []*MeasuredPod `protobuf:"bytes,4,rep,name=pods,proto3" json:"pods,omitempty"`
+	Pods []*MeasuredPod `protobuf:"bytes,4,rep,name=pods,proto3" json:"pods,omitempty"`
+	// By the name of the other node. Only a node that accepts no connections has them.
+	Paths         map[string]*NodePath `protobuf:"bytes,5,rep,name=paths,proto3" json:"paths,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeMeasurements) Reset() {
 	*x = NodeMeasurements{}
-	mi := &file_topology_proto_msgTypes[6]
+	mi := &file_topology_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -508,7 +582,7 @@ func (x *NodeMeasurements) String() string {
 func (*NodeMeasurements) ProtoMessage() {}
 
 func (x *NodeMeasurements) ProtoReflect() protoreflect.Message {
-	mi := &file_topology_proto_msgTypes[6]
+	mi := &file_topology_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -521,7 +595,7 @@ func (x *NodeMeasurements) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeMeasurements.ProtoReflect.Descriptor instead.
 func (*NodeMeasurements) Descriptor() ([]byte, []int) {
-	return file_topology_proto_rawDescGZIP(), []int{6}
+	return file_topology_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *NodeMeasurements) GetRttMs() map[string]float64 {
@@ -552,6 +626,13 @@ func (x *NodeMeasurements) GetPods() []*MeasuredPod {
 	return nil
 }
 
+func (x *NodeMeasurements) GetPaths() map[string]*NodePath {
+	if x != nil {
+		return x.Paths
+	}
+	return nil
+}
+
 // MeasuredFlow is the traffic from one pod's address to another's. Without `from`, it is that of outside clients, in both directions.
 type MeasuredFlow struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
@@ -565,7 +646,7 @@ type MeasuredFlow struct {
 
 func (x *MeasuredFlow) Reset() {
 	*x = MeasuredFlow{}
-	mi := &file_topology_proto_msgTypes[7]
+	mi := &file_topology_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -577,7 +658,7 @@ func (x *MeasuredFlow) String() string {
 func (*MeasuredFlow) ProtoMessage() {}
 
 func (x *MeasuredFlow) ProtoReflect() protoreflect.Message {
-	mi := &file_topology_proto_msgTypes[7]
+	mi := &file_topology_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -590,7 +671,7 @@ func (x *MeasuredFlow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeasuredFlow.ProtoReflect.Descriptor instead.
 func (*MeasuredFlow) Descriptor() ([]byte, []int) {
-	return file_topology_proto_rawDescGZIP(), []int{7}
+	return file_topology_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *MeasuredFlow) GetFrom() string {
@@ -635,14 +716,19 @@ const file_topology_proto_rawDesc = "" +
 	"\x04pods\x18\x03 \x03(\v2\x16.drover.v1.MeasuredPodR\x04pods\x120\n" +
 	"\amissing\x18\x04 \x03(\v2\x16.drover.v1.MissingNodeR\amissing\x12\x1b\n" +
 	"\twindow_ms\x18\x05 \x01(\x01R\bwindowMs\x12\x1c\n" +
-	"\ttruncated\x18\x06 \x01(\bR\ttruncated\"\x8d\x01\n" +
+	"\ttruncated\x18\x06 \x01(\bR\ttruncated\"\xb6\x01\n" +
 	"\bNodeLink\x12\f\n" +
 	"\x01a\x18\x01 \x01(\tR\x01a\x12\f\n" +
 	"\x01b\x18\x02 \x01(\tR\x01b\x12\x15\n" +
 	"\x06rtt_ms\x18\x03 \x01(\x01R\x05rttMs\x12\x1c\n" +
 	"\testimated\x18\x04 \x01(\bR\testimated\x12\x17\n" +
 	"\arate_ab\x18\x05 \x01(\x01R\x06rateAb\x12\x17\n" +
-	"\arate_ba\x18\x06 \x01(\x01R\x06rateBa\"\xf1\x01\n" +
+	"\arate_ba\x18\x06 \x01(\x01R\x06rateBa\x12'\n" +
+	"\x04path\x18\a \x01(\v2\x13.drover.v1.NodePathR\x04path\"L\n" +
+	"\bNodePath\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x14\n" +
+	"\x05relay\x18\x02 \x01(\tR\x05relay\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xf1\x01\n" +
 	"\n" +
 	"PodTraffic\x12\x10\n" +
 	"\x03pod\x18\x01 \x01(\tR\x03pod\x12\x12\n" +
@@ -662,12 +748,13 @@ const file_topology_proto_rawDesc = "" +
 	"\x04peak\x18\x05 \x01(\v2\x14.drover.v1.ResourcesR\x04peak\x12\x1f\n" +
 	"\vstate_bytes\x18\x06 \x01(\x03R\n" +
 	"stateBytes\"\x1c\n" +
-	"\x1aGetNodeMeasurementsRequest\"\xde\x02\n" +
+	"\x1aGetNodeMeasurementsRequest\"\xeb\x03\n" +
 	"\x10NodeMeasurements\x12=\n" +
 	"\x06rtt_ms\x18\x01 \x03(\v2&.drover.v1.NodeMeasurements.RttMsEntryR\x05rttMs\x12<\n" +
 	"\x05rates\x18\x02 \x03(\v2&.drover.v1.NodeMeasurements.RatesEntryR\x05rates\x12-\n" +
 	"\x05flows\x18\x03 \x03(\v2\x17.drover.v1.MeasuredFlowR\x05flows\x12*\n" +
-	"\x04pods\x18\x04 \x03(\v2\x16.drover.v1.MeasuredPodR\x04pods\x1a8\n" +
+	"\x04pods\x18\x04 \x03(\v2\x16.drover.v1.MeasuredPodR\x04pods\x12<\n" +
+	"\x05paths\x18\x05 \x03(\v2&.drover.v1.NodeMeasurements.PathsEntryR\x05paths\x1a8\n" +
 	"\n" +
 	"RttMsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -675,7 +762,11 @@ const file_topology_proto_rawDesc = "" +
 	"\n" +
 	"RatesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\"\x8a\x01\n" +
+	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\x1aM\n" +
+	"\n" +
+	"PathsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12)\n" +
+	"\x05value\x18\x02 \x01(\v2\x13.drover.v1.NodePathR\x05value:\x028\x01\"\x8a\x01\n" +
 	"\fMeasuredFlow\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\tR\x04from\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\tR\x02to\x12(\n" +
@@ -697,41 +788,46 @@ func file_topology_proto_rawDescGZIP() []byte {
 	return file_topology_proto_rawDescData
 }
 
-var file_topology_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_topology_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_topology_proto_goTypes = []any{
 	(*GetTopologyRequest)(nil),         // 0: drover.v1.GetTopologyRequest
 	(*GetTopologyResponse)(nil),        // 1: drover.v1.GetTopologyResponse
 	(*NodeLink)(nil),                   // 2: drover.v1.NodeLink
-	(*PodTraffic)(nil),                 // 3: drover.v1.PodTraffic
-	(*MeasuredPod)(nil),                // 4: drover.v1.MeasuredPod
-	(*GetNodeMeasurementsRequest)(nil), // 5: drover.v1.GetNodeMeasurementsRequest
-	(*NodeMeasurements)(nil),           // 6: drover.v1.NodeMeasurements
-	(*MeasuredFlow)(nil),               // 7: drover.v1.MeasuredFlow
-	nil,                                // 8: drover.v1.NodeMeasurements.RttMsEntry
-	nil,                                // 9: drover.v1.NodeMeasurements.RatesEntry
-	(*MissingNode)(nil),                // 10: drover.v1.MissingNode
-	(*Resources)(nil),                  // 11: drover.v1.Resources
+	(*NodePath)(nil),                   // 3: drover.v1.NodePath
+	(*PodTraffic)(nil),                 // 4: drover.v1.PodTraffic
+	(*MeasuredPod)(nil),                // 5: drover.v1.MeasuredPod
+	(*GetNodeMeasurementsRequest)(nil), // 6: drover.v1.GetNodeMeasurementsRequest
+	(*NodeMeasurements)(nil),           // 7: drover.v1.NodeMeasurements
+	(*MeasuredFlow)(nil),               // 8: drover.v1.MeasuredFlow
+	nil,                                // 9: drover.v1.NodeMeasurements.RttMsEntry
+	nil,                                // 10: drover.v1.NodeMeasurements.RatesEntry
+	nil,                                // 11: drover.v1.NodeMeasurements.PathsEntry
+	(*MissingNode)(nil),                // 12: drover.v1.MissingNode
+	(*Resources)(nil),                  // 13: drover.v1.Resources
 }
 var file_topology_proto_depIdxs = []int32{
 	2,  // 0: drover.v1.GetTopologyResponse.links:type_name -> drover.v1.NodeLink
-	3,  // 1: drover.v1.GetTopologyResponse.traffic:type_name -> drover.v1.PodTraffic
-	4,  // 2: drover.v1.GetTopologyResponse.pods:type_name -> drover.v1.MeasuredPod
-	10, // 3: drover.v1.GetTopologyResponse.missing:type_name -> drover.v1.MissingNode
-	11, // 4: drover.v1.MeasuredPod.now:type_name -> drover.v1.Resources
-	11, // 5: drover.v1.MeasuredPod.peak:type_name -> drover.v1.Resources
-	8,  // 6: drover.v1.NodeMeasurements.rtt_ms:type_name -> drover.v1.NodeMeasurements.RttMsEntry
-	9,  // 7: drover.v1.NodeMeasurements.rates:type_name -> drover.v1.NodeMeasurements.RatesEntry
-	7,  // 8: drover.v1.NodeMeasurements.flows:type_name -> drover.v1.MeasuredFlow
-	4,  // 9: drover.v1.NodeMeasurements.pods:type_name -> drover.v1.MeasuredPod
-	0,  // 10: drover.v1.Topology.GetTopology:input_type -> drover.v1.GetTopologyRequest
-	5,  // 11: drover.v1.Topology.GetNodeMeasurements:input_type -> drover.v1.GetNodeMeasurementsRequest
-	1,  // 12: drover.v1.Topology.GetTopology:output_type -> drover.v1.GetTopologyResponse
-	6,  // 13: drover.v1.Topology.GetNodeMeasurements:output_type -> drover.v1.NodeMeasurements
-	12, // [12:14] is the sub-list for method output_type
-	10, // [10:12] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	4,  // 1: drover.v1.GetTopologyResponse.traffic:type_name -> drover.v1.PodTraffic
+	5,  // 2: drover.v1.GetTopologyResponse.pods:type_name -> drover.v1.MeasuredPod
+	12, // 3: drover.v1.GetTopologyResponse.missing:type_name -> drover.v1.MissingNode
+	3,  // 4: drover.v1.NodeLink.path:type_name -> drover.v1.NodePath
+	13, // 5: drover.v1.MeasuredPod.now:type_name -> drover.v1.Resources
+	13, // 6: drover.v1.MeasuredPod.peak:type_name -> drover.v1.Resources
+	9,  // 7: drover.v1.NodeMeasurements.rtt_ms:type_name -> drover.v1.NodeMeasurements.RttMsEntry
+	10, // 8: drover.v1.NodeMeasurements.rates:type_name -> drover.v1.NodeMeasurements.RatesEntry
+	8,  // 9: drover.v1.NodeMeasurements.flows:type_name -> drover.v1.MeasuredFlow
+	5,  // 10: drover.v1.NodeMeasurements.pods:type_name -> drover.v1.MeasuredPod
+	11, // 11: drover.v1.NodeMeasurements.paths:type_name -> drover.v1.NodeMeasurements.PathsEntry
+	3,  // 12: drover.v1.NodeMeasurements.PathsEntry.value:type_name -> drover.v1.NodePath
+	0,  // 13: drover.v1.Topology.GetTopology:input_type -> drover.v1.GetTopologyRequest
+	6,  // 14: drover.v1.Topology.GetNodeMeasurements:input_type -> drover.v1.GetNodeMeasurementsRequest
+	1,  // 15: drover.v1.Topology.GetTopology:output_type -> drover.v1.GetTopologyResponse
+	7,  // 16: drover.v1.Topology.GetNodeMeasurements:output_type -> drover.v1.NodeMeasurements
+	15, // [15:17] is the sub-list for method output_type
+	13, // [13:15] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_topology_proto_init() }
@@ -747,7 +843,7 @@ func file_topology_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_topology_proto_rawDesc), len(file_topology_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

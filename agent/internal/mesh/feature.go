@@ -119,7 +119,7 @@ func (f *Feature) connect(ctx context.Context, env feature.Env, identity *transp
 	f.Members = cluster.Members{Self: c.Node, Gossip: f.Gossip}
 	f.Readiness, f.Reachable = f.Members.Readiness, new(cluster.Reachability)
 	f.Transport, err = transport.Listen(transport.Config{
-		Addr: c.Address, Identity: identity, Resolve: f.Gossip.Addr, Registered: f.Trust.Registered, Admit: f.Guard.Open, Unreachable: f.Reachable.Check,
+		Addr: c.Address, Outside: len(c.Endpoints) > 0, Identity: identity, Resolve: f.Gossip.Addr, Registered: f.Trust.Registered, Admit: f.Guard.Open, Unreachable: f.Reachable.Check,
 		BulkRate: int64(c.BulkRate), Log: env.LogFor("transport"), Revoked: f.revocations.Reason, MemberKey: f.revocations.MemberKey,
 	})
 	if err != nil {

@@ -9,10 +9,13 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/network/bgp"
 	"github.com/drover-mesh/drover/agent/internal/network/echo"
 	"github.com/drover-mesh/drover/agent/internal/network/flows"
+	"github.com/drover-mesh/drover/agent/internal/network/nat"
 	"github.com/drover-mesh/drover/agent/internal/network/neighbor"
 	"github.com/drover-mesh/drover/agent/internal/network/routing"
 	"github.com/drover-mesh/drover/agent/internal/sys/conntrack"
 	"github.com/drover-mesh/drover/internal/task"
+	"github.com/drover-mesh/drover/internal/traversal"
+	"github.com/drover-mesh/drover/state/quorum"
 )
 
 // Feature holds what later features use.
@@ -22,6 +25,7 @@ type Feature struct {
 	Packets *routing.Buffer
 	Flows   *flows.Carrier
 	BGP     *bgp.Speaker
+	Paths   traversal.Reporter
 	// Problems says which of Services, names and policies this node could not set up, and why.
 	Problems func() []string
 	// OnFlush adds what repairs another nftables table after a firewall's reload. Call it before the agent starts.
@@ -44,7 +48,14 @@ func New(env feature.Env, host Host, m mesh.Feature) (f Feature, err error) {
 	}
 	self, s := env.Node.Name, newStack(env, m)
 	f.Problems, f.OnFlush, f.Close = s.allProblems, s.onFlush, tracked.Close
-	f.Router = routing.NewRouter(host.Devices, routing.Hooks{Sandbox: host.Sandbox, BeforePod: s.beforePod, AfterFlush: s.restoreTables})
+	f.Paths = host.Devices.Traversal
+	hooks := routing.Hooks{Sandbox: host.Sandbox, BeforePod: s.beforePod, AfterFlush: s.restoreTables}
+	if d := host.Devices; d.Tunnels != nil {
+		hooks.NAT = nat.New(nat.Config{Agent: env.Config, Router: d.Router, Tunnels: d.Tunnels, View: m.Quorum.View, CaughtUp: m.Reader.CaughtUp(), Log: env.LogFor("tunnel")})
+		exchange := nat.Exchange{Keeper: hooks.NAT, Transport: m.Transport, Trusts: m.Trust.Trusts, Detached: func() bool { return m.Quorum.Lag() == quorum.Detached }}
+		f.AtStart.Run(hooks.NAT.Run, exchange.Serve, exchange.Run)
+	}
+	f.Router = routing.NewRouter(host.Devices, hooks)
 	f.Packets = &routing.Buffer{Node: env.Node, Driver: env.Driver, Router: f.Router, Tasks: env.Tasks, Transport: m.Transport, Log: env.Log}
 	f.Flows = &flows.Carrier{Node: self, Router: f.Router, State: m.LastKnown, Table: tracked}
 	announced := offline.Announced{Mesh: m.LastKnown, Present: host.Present}
@@ -70,7 +81,7 @@ func New(env feature.Env, host Host, m mesh.Feature) (f Feature, err error) {
 		}
 	})
 	if host.Devices.Tunnels != nil {
-		f.CaughtUp.Run(func(ctx context.Context) { f.Router.AdvertiseTunnels(ctx, m.Self(), m.Proposer) })
+		f.CaughtUp.Run(func(ctx context.Context) { f.Router.AdvertiseTunnels(ctx, env.Config, m.Self(), m.Proposer) })
 	}
 	return f, nil
 }

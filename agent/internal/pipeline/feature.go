@@ -60,6 +60,7 @@ func New(
 	checker := &admission.Checker{
 		Node: n, Driver: env.Driver, Cache: stores.Cache, Checkpoints: stores.Checkpoints, Fence: keep.Fence, Layers: stores.Layers,
 		Overlay: env.Config.Overlay, PageReceiver: carry.PageReceiver, Quota: stores.Quota, View: m.Quorum.View, CheckIPv6: net.Router.CheckIPv6,
+		Paths: net.Paths,
 	}
 	f.Restorer = &restore.Restorer{
 		Node: n, Driver: env.Driver, Backlog: host.Backlog, Fence: keep.Fence, PageReceiver: carry.PageReceiver, Pagers: carry.Pagers, Router: net.Router, Log: env.Log,
@@ -78,7 +79,7 @@ func New(
 	f.Source = &source.Source{
 		Node: n, Driver: env.Driver, Backlog: host.Backlog, Flags: host.Kernel.Flags, Kernel: host.Kernel.State, Landlocked: host.Kernel.Landlocked,
 		FileSync: carry.Files, Finder: carry.Finder, Freezer: carry.Freezer, FrozenCopies: carry.FrozenCopies, MemSync: carry.Memory, Layers: stores.Layers,
-		Attach: attach, Flows: net.Flows, Packets: net.Packets, Router: net.Router, Sharing: carry.Sharing, Teardown: keep.Teardown, Log: env.Log,
+		Attach: attach, Flows: net.Flows, Packets: net.Packets, Paths: net.Paths, Router: net.Router, Sharing: carry.Sharing, Teardown: keep.Teardown, Log: env.Log,
 	}
 	f.Arrivals = migrate.NewArrivals(env.Tasks.Context(), f.Config, destination)
 

@@ -82,7 +82,7 @@ func New(env feature.Env, stores storage.Stores, recent *support.Log, all *Featu
 	}
 	scrapes, err := metrics.Open(env.Config, env.Version, all.Telemetry.Counters, metrics.Sources{
 		Quorum: m.Quorum, Gossip: m.Gossip, Transport: m.Transport, Router: all.Network.Router, Pods: all.Workloads.Pods, Fence: all.Custody.Fence,
-		Store: stores.Quota, BGP: all.Network.BGP, CaughtUp: m.Reader.CaughtUp(), Alive: alive,
+		Store: stores.Quota, BGP: all.Network.BGP, Paths: all.Network.Paths, CaughtUp: m.Reader.CaughtUp(), Alive: alive,
 	}, env.LogFor("metrics"))
 	if err != nil {
 		return f, err

@@ -1,6 +1,7 @@
 package netfault
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"net/netip"
@@ -12,6 +13,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/drover-mesh/drover/agent/route"
 	"github.com/drover-mesh/drover/configs"
 	"github.com/drover-mesh/drover/state"
 )
@@ -29,6 +31,8 @@ type Traffic struct {
 type Endpoint struct {
 	Agent  netip.AddrPort `json:"agent"`
 	Gossip netip.AddrPort `json:"gossip"`
+	// InnerPort is set if all traffic with the node is inside a tunnel, whose own packets may take any path. It is that of VXLAN there.
+	InnerPort uint16 `json:"inner_port,omitempty"`
 }
 
 // Between returns the traffic between the configured node and the named ones.
@@ -39,7 +43,11 @@ func Between(c configs.Config, v state.View, peers []string) (Traffic, error) {
 		if !ok || name == c.Node {
 			return Traffic{}, fmt.Errorf("%.80q is not a peer of %s; see drover node ls", name, c.Node)
 		}
-		t.Peers = append(t.Peers, Endpoint{Agent: n.Addr, Gossip: n.Gossip})
+		peer := Endpoint{Agent: n.Addr, Gossip: n.Gossip}
+		if c.Tunnelled() || v.Network().NodeCIDR.Contains(n.Addr.Addr()) {
+			peer.InnerPort = cmp.Or(c.Overlay.InnerPort, route.DefaultPort)
+		}
+		t.Peers = append(t.Peers, peer)
 	}
 	return t, nil
 }
@@ -99,7 +107,9 @@ func (t Traffic) addSets(table table, timeout time.Duration) (s sets, err error)
 		peerPorts = append(peerPorts, socket(agent, unix.IPPROTO_UDP, p.Agent.Port()), socket(agent, unix.IPPROTO_TCP, p.Agent.Port()),
 			socket(gossip, unix.IPPROTO_UDP, p.Gossip.Port()), socket(gossip, unix.IPPROTO_TCP, p.Gossip.Port()))
 		ownPorts = append(ownPorts, socket(agent, unix.IPPROTO_TCP, t.Self.Agent.Port()), socket(gossip, unix.IPPROTO_TCP, t.Self.Gossip.Port()))
-		if t.Backend == state.WireGuard { // the second port is for the next key
+		if p.InnerPort != 0 {
+			peerPorts, ownPorts = append(peerPorts, socket(agent, unix.IPPROTO_UDP, p.InnerPort)), append(ownPorts, socket(agent, unix.IPPROTO_UDP, p.InnerPort))
+		} else if t.Backend == state.WireGuard { // the second port is for the next key
 			peerPorts = append(peerPorts, socket(agent, unix.IPPROTO_UDP, t.OverlayPort), socket(agent, unix.IPPROTO_UDP, t.OverlayPort+1))
 		}
 	}

@@ -60,7 +60,7 @@ func (d description) nodeLinks() (all []*droverv1.NodeLink) {
 				rtt, estimated := d.links.rtt(a, b)
 				there, _ := d.links.rate(a, b)
 				back, _ := d.links.rate(b, a)
-				all = append(all, &droverv1.NodeLink{A: a, B: b, RttMs: api.Milliseconds(rtt), Estimated: estimated, RateAb: there, RateBa: back})
+				all = append(all, &droverv1.NodeLink{A: a, B: b, RttMs: api.Milliseconds(rtt), Estimated: estimated, RateAb: there, RateBa: back, Path: d.links.path(a, b)})
 			}
 		}
 	}

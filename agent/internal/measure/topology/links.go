@@ -2,10 +2,12 @@ package topology
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
+	"github.com/drover-mesh/drover/internal/traversal"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -94,4 +96,18 @@ func (l links) rate(from, to string) (float64, bool) {
 	source := l.live[from]
 	rate := cmp.Or(plausible(source.answer.GetRates()[to], maxPerSecond), l.siteRates[[2]string{source.site, l.live[to].site}])
 	return rate, rate > 0
+}
+
+// maxReason limits what a node says about a path.
+const maxReason = 200
+
+// path returns the worse of the two directions, or nil if neither node is hidden.
+func (l links) path(a, b string) (worse *droverv1.NodePath) {
+	kinds, rank := []string{traversal.Direct, traversal.Relayed, traversal.Down}, -1
+	for _, p := range []*droverv1.NodePath{l.live[a].answer.GetPaths()[b], l.live[b].answer.GetPaths()[a]} {
+		if i := slices.Index(kinds, p.GetKind()); i > rank && len(p.GetRelay())+len(p.GetReason()) <= maxReason {
+			worse, rank = p, i
+		}
+	}
+	return worse
 }

@@ -66,6 +66,13 @@ func (s *Service) GetNodeMeasurements(ctx context.Context, _ *droverv1.GetNodeMe
 		m.RttMs[node] = api.Milliseconds(cmp.Or(s.Gossip.RTT(node), s.Transport.RTT(node)))
 		m.Rates[node] = cmp.Or(s.Rates.To(node), s.Transport.Rate(node))
 	}
+	if s.Paths != nil {
+		status, _ := s.Paths(ctx) // drover status reports a process that does not answer
+		m.Paths = map[string]*droverv1.NodePath{}
+		for _, p := range status.Paths {
+			m.Paths[p.Node] = &droverv1.NodePath{Kind: p.Kind(), Relay: p.Relay, Reason: p.Reason}
+		}
+	}
 	return m, nil
 }
 

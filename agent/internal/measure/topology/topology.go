@@ -24,6 +24,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/node/events"
 	"github.com/drover-mesh/drover/configs"
 	"github.com/drover-mesh/drover/internal/task"
+	"github.com/drover-mesh/drover/internal/traversal"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/transport"
 )
@@ -59,6 +60,7 @@ type Config struct {
 	Gossip    *gossip.Mesh
 	Transport *transport.Transport
 	Peers     *http.Client
+	Paths     traversal.Reporter // may be nil
 	Trusts    func(node string) bool
 	Tasks     *task.Group
 	Log       *slog.Logger

@@ -53,7 +53,15 @@ func (p *Proposer) Insist(ctx context.Context, c state.Command) bool {
 // Register adds this node to the mesh and waits until its view is current. created reports whether this call created the mesh.
 // ok is false if ctx ends first.
 func (p *Proposer) Register(ctx context.Context, c configs.Config, self state.Node) (created, ok bool) {
-	meshID := node.NewID() // the mesh keeps the first one that is proposed
+	meshID := node.NewID()    // the mesh keeps the first one that is proposed
+	if len(c.Endpoints) > 0 { // a new mesh can't record them, and an older one must not forget them for a moment
+		if !p.catchUp(ctx) {
+			return false, false
+		}
+		if p.State.View().FeatureLevel() >= state.LevelNAT {
+			self.Endpoints = c.Endpoints
+		}
+	}
 	for _, command := range introduction(c, self, meshID) {
 		if !p.Insist(ctx, command) {
 			return false, false
@@ -62,10 +70,17 @@ func (p *Proposer) Register(ctx context.Context, c configs.Config, self state.No
 	if err := markBootstrapped(c); err != nil {
 		p.Log.Warn("this node could create a second mesh if it loses its log", "err", err)
 	}
-	for p.State.Sync(ctx) != nil {
-		if !task.Sleep(ctx, retryDelay) {
-			return false, false
-		}
+	if !p.catchUp(ctx) {
+		return false, false
 	}
 	return p.State.View().MeshID() == meshID, true
+}
+
+func (p *Proposer) catchUp(ctx context.Context) bool {
+	for p.State.Sync(ctx) != nil {
+		if !task.Sleep(ctx, retryDelay) {
+			return false
+		}
+	}
+	return true
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/drover-mesh/drover/agent/route"
 	"github.com/drover-mesh/drover/agent/tunnel"
 	"github.com/drover-mesh/drover/configs"
+	"github.com/drover-mesh/drover/internal/traversal"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -27,7 +28,7 @@ type Devices struct {
 // outlives the agent.
 func Open(ctx context.Context, c configs.Config, detach []string, log *slog.Logger) (*Devices, error) {
 	config := route.Config{
-		Node: c.Node, Underlay: c.Address.Addr(), PodCIDR: c.PodCIDR,
+		Node: c.Node, Underlay: c.Address.Addr(), PodCIDR: c.PodCIDR, NodeCIDR: c.NodeCIDR,
 		VNI: int(c.Overlay.VNI), Port: int(VXLANPort(c.Overlay)), Ethernet: c.Overlay.Backend == state.Routed, Gateway: c.Gateway, Log: log.With("part", "route"),
 	}
 	r := &Devices{}
@@ -40,6 +41,10 @@ func Open(ctx context.Context, c configs.Config, detach []string, log *slog.Logg
 		r.Tunnels, err = tunnel.Open(tunnel.Config{
 			Dir: filepath.Join(c.StateDir, "tunnels"), Port: c.Overlay.Port, VXLAN: VXLANPort(c.Overlay), VNI: c.Overlay.VNI,
 			Program: slices.Concat(detach, program), Log: log.With("part", "tunnel"),
+			NAT: tunnel.NAT{
+				Node: c.Node, Addr: c.Address.Addr(), Hidden: c.Tunnelled() && len(c.Endpoints) == 0, RunDir: c.RunDir, RelayRate: int64(c.RelayRate),
+				Inner: []netip.Prefix{c.PodCIDR, c.PodCIDR6, c.NodeCIDR},
+			},
 		})
 		if err != nil {
 			return nil, err
@@ -51,6 +56,14 @@ func Open(ctx context.Context, c configs.Config, detach []string, log *slog.Logg
 		return nil, errors.Join(err, r.Close())
 	}
 	return r, nil
+}
+
+// Traversal implements [traversal.Reporter].
+func (r *Devices) Traversal(ctx context.Context) (traversal.Status, error) {
+	if r.Tunnels == nil {
+		return traversal.Status{}, nil
+	}
+	return r.Tunnels.Traversal(ctx)
 }
 
 // Close releases the router. Routes and tunnels keep working.

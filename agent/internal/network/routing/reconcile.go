@@ -9,6 +9,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/network/follow"
+	"github.com/drover-mesh/drover/configs"
 	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 )
@@ -69,12 +70,19 @@ func (r *Router) Run(ctx context.Context, node string, mesh cluster.State, log *
 	reconcile(ctx, node, mesh, r, log)
 }
 
-// AdvertiseTunnels registers the node again whenever its tunnel endpoints differ from the committed ones, until ctx ends.
-func (r *Router) AdvertiseTunnels(ctx context.Context, self state.Node, mesh *cluster.Proposer) {
+// AdvertiseTunnels registers the node again whenever its tunnels or endpoints differ from the committed ones, until ctx ends. It also
+// gives the mesh the node CIDR of the configuration. A new mesh can record neither that nor endpoints at first.
+func (r *Router) AdvertiseTunnels(ctx context.Context, c configs.Config, self state.Node, mesh *cluster.Proposer) {
 	task.Loop{Wake: task.On(mesh.Watch(ctx)), Every: time.Second}.Run(ctx, func(ctx context.Context) error {
-		self.Tunnels = r.Tunnels.Ends()
-		if known, ok := mesh.View().Node(self.Name); ok && !slices.Equal(known.Tunnels, self.Tunnels) {
+		v := mesh.View()
+		if self.Tunnels = r.Tunnels.Ends(); v.FeatureLevel() >= state.LevelNAT {
+			self.Endpoints = c.Endpoints
+		}
+		if known, ok := v.Node(self.Name); ok && !(slices.Equal(known.Tunnels, self.Tunnels) && slices.Equal(known.Endpoints, self.Endpoints)) {
 			mesh.Insist(ctx, state.RegisterNode{Node: self})
+		}
+		if v.FeatureLevel() >= state.LevelNAT && self.Server && c.NodeCIDR.IsValid() && !v.Network().NodeCIDR.IsValid() {
+			mesh.Insist(ctx, state.SetMesh{PodCIDR: c.PodCIDR, Backend: c.Overlay.Backend, NodeCIDR: c.NodeCIDR})
 		}
 		return nil
 	})

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/agent/internal/network/catalog"
+	"github.com/drover-mesh/drover/agent/internal/network/nat"
 	"github.com/drover-mesh/drover/agent/route"
 	"github.com/drover-mesh/drover/agent/tunnel"
 	"github.com/drover-mesh/drover/state"
@@ -34,6 +36,8 @@ type Hooks struct {
 	BeforePod func(context.Context, state.Pod) error
 	// AfterFlush, if set, runs when an nftables table was deleted, as by the reload of a firewall.
 	AfterFlush func(context.Context)
+	// NAT sets the tunnels instead of the router, if the mesh has nodes behind NAT. It is nil without tunnels.
+	NAT *nat.Keeper
 }
 
 // NewRouter returns a router that has set no routes yet.
@@ -88,9 +92,14 @@ func (r *Router) apply(ctx context.Context, p plan) error {
 	if r.Tunnels == nil {
 		return r.checks.set(ctx, p.routes, r.Set)
 	}
-	var err error
-	p.routes.Tunnels, err = r.setTunnels(ctx, p.tunnels)
-	return errors.Join(err, r.checks.set(ctx, p.routes, r.Set))
+	devices, behindNAT, err := r.hooks.NAT.Apply(ctx)
+	var failed error
+	if behindNAT {
+		p.routes.Tunnels, p.routes.MaxMTU = devices, nat.PodMTU
+	} else {
+		p.routes.Tunnels, failed = r.setTunnels(ctx, p.tunnels)
+	}
+	return errors.Join(err, failed, r.checks.set(ctx, p.routes, r.Set))
 }
 
 // setTunnels configures the tunnels, and returns the device for each peer.
@@ -113,7 +122,7 @@ func (r *Router) due() <-chan struct{} {
 	if r.Tunnels == nil {
 		return nil
 	}
-	return r.Tunnels.Due()
+	return r.hooks.NAT.Due()
 }
 
 // interval returns the time until the next reconcile. It is shorter while the tunnels are still being set up.
@@ -128,11 +137,15 @@ func (r *Router) interval() time.Duration {
 type plan struct {
 	routes  route.Desired
 	tunnels []tunnel.Peer // excludes this node
+	// These only make it differ, because [Hooks.NAT] reads them itself.
+	nodeCIDR  netip.Prefix
+	endpoints [][]string
 }
 
 func planOf(node string, v state.View) plan {
-	p := plan{routes: desired(v)}
+	p := plan{routes: desired(v), nodeCIDR: v.Network().NodeCIDR}
 	for _, n := range v.Nodes() {
+		p.endpoints = append(p.endpoints, n.Endpoints)
 		if n.Name != node {
 			p.tunnels = append(p.tunnels, tunnel.Peer{Node: n.Name, Underlay: n.Addr.Addr(), Tunnels: n.Tunnels})
 		} else if n.Kubernetes == nil {

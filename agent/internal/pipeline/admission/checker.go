@@ -24,6 +24,7 @@ import (
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/route"
 	"github.com/drover-mesh/drover/configs"
+	"github.com/drover-mesh/drover/internal/traversal"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/volumes"
 )
@@ -46,6 +47,7 @@ type Checker struct {
 	Layers       *volumes.Store
 	Overlay      configs.Overlay
 	PageReceiver *paging.Receiver
+	Paths        traversal.Reporter
 	Quota        *storage.Quota
 	View         func() state.View
 }

@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/drover-mesh/drover/agent/internal/network/echo"
+	"github.com/drover-mesh/drover/agent/internal/network/nat"
 	"github.com/drover-mesh/drover/agent/internal/network/routing"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/route"
@@ -26,6 +28,9 @@ func (ck *Checker) checkReachable(ctx context.Context, out *findings, p migrate.
 	if !f.Echoes || !known {
 		out.note("pod traffic to %s was not tested, because its drover is older", p.Source)
 		return nil
+	}
+	if how := cmp.Or(f.Relayed[p.Target], nat.Relayed(ctx, ck.Paths)[p.Source]); how != "" {
+		out.note("the move is %s: it takes that node's link in both directions, and its relayRate applies", how)
 	}
 	names := map[netip.Addr]string{}
 	for _, n := range ck.View().Nodes() {

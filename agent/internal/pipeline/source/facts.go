@@ -11,6 +11,7 @@ import (
 	"github.com/drover-mesh/drover/agent/criu"
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/driver/process"
+	"github.com/drover-mesh/drover/agent/internal/network/nat"
 	"github.com/drover-mesh/drover/agent/internal/pipeline/confine"
 	"github.com/drover-mesh/drover/agent/internal/preserve"
 	"github.com/drover-mesh/drover/agent/internal/sys/disk"
@@ -24,7 +25,7 @@ import (
 func (s *Source) Facts(ctx context.Context, p state.Pod) (migrate.Facts, error) {
 	facts, err := s.facts(ctx, p, preflight.Target{Reservations: true}) // reserved address space matters only before a move starts
 	if err == nil {
-		facts.Echoes = true
+		facts.Echoes, facts.Relayed = true, nat.Relayed(ctx, s.Paths)
 		facts.Profiles, err = confine.InUse("/proc", process.IDs(s.Driver, p), confine.Profiles)
 	}
 	if err == nil {

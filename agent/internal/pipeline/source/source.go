@@ -25,6 +25,7 @@ import (
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/route"
 	"github.com/drover-mesh/drover/internal/support"
+	"github.com/drover-mesh/drover/internal/traversal"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/volumes"
 )
@@ -54,6 +55,7 @@ type Source struct {
 	Layers       *volumes.Store
 	MemSync      *memsync.Syncer
 	Packets      *routing.Buffer
+	Paths        traversal.Reporter
 	Router       *routing.Router
 	Teardown     *teardown.Teardown
 	FileSync     *filesync.Syncer

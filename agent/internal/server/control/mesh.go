@@ -12,6 +12,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/mesh/offline"
 	"github.com/drover-mesh/drover/agent/internal/moves"
+	"github.com/drover-mesh/drover/agent/internal/network/nat"
 	"github.com/drover-mesh/drover/agent/internal/network/routing"
 	"github.com/drover-mesh/drover/agent/internal/workloads/podapi"
 	"github.com/drover-mesh/drover/configs"
@@ -96,6 +97,9 @@ func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 		}
 	}
 	s.Problems = append(s.Problems, h.brokenTunnels(nodes)...)
+	if tunnels := h.Router.Tunnels; tunnels != nil {
+		s.Problems = append(s.Problems, nat.Problems(ctx, tunnels.Traversal, v, h.Config.Node)...)
+	}
 	if s.StateSaved = h.State.Saved(); !s.StateSaved.IsZero() {
 		// The quorum's state is not loaded yet, so it can't tell which nodes are behind.
 		s.FeatureLevel, s.UpgradeAvailable, s.NodesToUpgrade = uint32(v.FeatureLevel()), false, nil

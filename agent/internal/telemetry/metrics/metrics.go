@@ -21,6 +21,7 @@ import (
 	"github.com/drover-mesh/drover/agent/gossip"
 	"github.com/drover-mesh/drover/agent/route"
 	"github.com/drover-mesh/drover/configs"
+	"github.com/drover-mesh/drover/internal/traversal"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/state/quorum"
 	"github.com/drover-mesh/drover/transport"
@@ -63,6 +64,7 @@ type Sources struct {
 	BGP interface {
 		Sessions(ctx context.Context) []api.BGPSession
 	}
+	Paths traversal.Reporter
 	// CaughtUp is closed once the node has registered, and has everything that was committed before.
 	CaughtUp <-chan struct{}
 	// Alive returns nil if the agent's own components respond.
@@ -116,7 +118,7 @@ func Open(c configs.Config, version string, counters Counters, from Sources, log
 	labelled := prometheus.WrapRegistererWith(prometheus.Labels{"node": c.Node, "site": c.Site}, registry)
 	labelled.MustRegister(buildInfo(version), s.Moves.total, s.Moves.sent, s.Moves.downtime, s.Moves.duration, s.Moves.steps,
 		collector(s.Moves.collectRunning), s.Failovers.total, s.Failovers.stranded, s.Policies.unenforced,
-		collector(s.mesh.collect), collector(s.pods.collect), collector(s.store.collect), collector(from.collectBGP))
+		collector(s.mesh.collect), collector(s.pods.collect), collector(s.store.collect), collector(from.collectBGP), collector(from.collectPaths))
 	return s, nil
 }
 

@@ -22,6 +22,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/agenttest"
 	"github.com/drover-mesh/drover/agent/route"
 	"github.com/drover-mesh/drover/configs"
+	"github.com/drover-mesh/drover/internal/traversal"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/state/quorum"
 	"github.com/drover-mesh/drover/transport"
@@ -63,6 +64,9 @@ func startNode(t *testing.T) *testNode {
 		machine: agenttest.ThreeNodes(t, "redis").Machine, status: quorum.Status{Leader: "ams", Term: 3, Voters: []string{"ams", "fra", "nyc"}},
 	}
 	from := Sources{Quorum: n, Gossip: n, Transport: n, Router: n, Pods: n, Fence: n, Store: n, BGP: n, CaughtUp: n.caughtUp, Alive: n.alive}
+	from.Paths = func(context.Context) (traversal.Status, error) {
+		return traversal.Status{Paths: []traversal.Path{{Node: "nyc", Relay: "fra", Reason: "the NAT of nyc changes ports"}}}, nil
+	}
 	s, err := Open(testConfig(t, "127.0.0.1:0"), "v1", NewCounters(), from, slog.New(slog.NewTextHandler(failOnWarning{t}, &slog.HandlerOptions{Level: slog.LevelWarn})))
 	require.NoError(t, err)
 	n.Service = s

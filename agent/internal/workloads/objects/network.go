@@ -42,6 +42,9 @@ func (s *Service) UpdateNetwork(ctx context.Context, req *droverv1.NetworkSettin
 	if req.ServiceCidr != nil {
 		n.ServiceCIDR = parse(req.GetServiceCidr())[0]
 	}
+	if req.NodeCidr != nil {
+		n.NodeCIDR = parse(req.GetNodeCidr())[0]
+	}
 	if list := req.GetLoadBalancerPool(); list != nil {
 		n.LoadBalancerPool = parse(list.GetPrefixes()...)
 	}
@@ -65,7 +68,11 @@ func settingsOf(n state.Network) *droverv1.NetworkSettings {
 		}
 		return out
 	}
-	return &droverv1.NetworkSettings{
+	s := &droverv1.NetworkSettings{
 		ServiceCidr: new(n.ServiceCIDR.String()), LoadBalancerPool: list(n.LoadBalancerPool), Egress: &n.Egress, NoMasquerade: list(n.NoMasquerade),
 	}
+	if n.NodeCIDR.IsValid() {
+		s.NodeCidr = new(n.NodeCIDR.String())
+	}
+	return s
 }

@@ -20,6 +20,8 @@ function trafficTable(flows, most) {
   ], flows, (f) => `${f.pod} ${f.peer} ${f.peerNode}`);
 }
 
+const path = (p) => (p?.kind === 'relayed' ? `relayed by ${p.relay}: ${p.reason}` : p?.kind ?? 'direct');
+
 function linkTable(links) {
   return table('Links', [
     ['From', (l) => nodeLink(l.a)],
@@ -27,6 +29,7 @@ function linkTable(links) {
     ['Round trip', (l) => (l.estimated ? 'about ' : '') + known(l.rttMs, duration), 'num'],
     ['Rate', (l) => known(l.rateAb, rate), 'num extra'],
     ['Rate back', (l) => known(l.rateBa, rate), 'num extra'],
+    ...(links.some((l) => l.path) ? [['Path', (l) => path(l.path)]] : []),
   ], links, (l) => `${l.a} ${l.b}`);
 }
 

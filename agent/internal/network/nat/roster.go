@@ -1,0 +1,146 @@
+package nat
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"net/netip"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/drover-mesh/drover/durable"
+	"github.com/drover-mesh/drover/internal/bounded"
+	"github.com/drover-mesh/drover/state"
+)
+
+const (
+	maxRosterFile = 16 << 20
+	// toldFor is how long a contact from outside the log counts. A node that still needs it repeats it sooner.
+	toldFor = 10 * time.Minute
+	// maxGenerationLead allows for the rotations that a mesh forgets when it is restored from a backup.
+	maxGenerationLead = 1 << 16
+)
+
+// A list is the nodes that this one has tunnels to, each as its [state.Node.Contact], sorted by name. It is also the saved form.
+type list struct {
+	NodeCIDR netip.Prefix `json:"nodeCIDR"`
+	Nodes    []state.Node `json:"nodes"`
+}
+
+func (l list) find(name string) (state.Node, bool) {
+	i := slices.IndexFunc(l.Nodes, func(n state.Node) bool { return n.Name == name })
+	if i < 0 {
+		return state.Node{}, false
+	}
+	return l.Nodes[i], true
+}
+
+// A roster knows the other nodes: from the committed state once that is current, from its file until then, and from what nodes have
+// told it directly.
+type roster struct {
+	self  state.Node
+	cidr  netip.Prefix // of the configuration
+	path  string
+	saved list
+	told  map[string]told
+}
+
+type told struct {
+	state.Node
+	at time.Time
+}
+
+func (r *roster) load() error {
+	data, err := bounded.ReadFile(r.path, maxRosterFile)
+	if err == nil {
+		err = json.Unmarshal(data, &r.saved)
+	}
+	if err == nil || errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	r.saved = list{}
+	return err
+}
+
+// list returns the nodes as of now. It is zero in a mesh without an address in the node CIDR.
+func (r *roster) list(v state.View, current bool, now time.Time) list {
+	nodes, cidr := map[string]state.Node{}, cmp.Or(v.Network().NodeCIDR, r.cidr)
+	if current {
+		for _, n := range v.Nodes() {
+			if before, _ := r.saved.find(n.Name); v.FeatureLevel() < state.LevelNAT { // a new mesh can't record them yet
+				n.Endpoints = before.Endpoints
+			}
+			nodes[n.Name] = n.Contact()
+		}
+	} else {
+		cidr = cmp.Or(r.saved.NodeCIDR, r.cidr)
+		for _, n := range r.saved.Nodes {
+			nodes[n.Name] = n
+		}
+	}
+	for name, t := range r.told {
+		e, _ := v.Enrolment(name)
+		if now.Sub(t.at) > toldFor || current && (e.Removed || v.FeatureLevel() >= state.LevelNAT && reflect.DeepEqual(t.Node, nodes[name])) {
+			delete(r.told, name)
+		} else {
+			nodes[name] = t.Node
+		}
+	}
+	delete(nodes, r.self.Name)
+	l := list{cidr, slices.SortedFunc(maps.Values(nodes), func(a, b state.Node) int { return cmp.Compare(a.Name, b.Name) })}
+	inside := func(n state.Node) bool { return cidr.Contains(n.Addr.Addr()) }
+	if !inside(r.self) && !slices.ContainsFunc(l.Nodes, inside) {
+		return list{}
+	}
+	return l
+}
+
+func (r *roster) save(l list) error {
+	if reflect.DeepEqual(l, r.saved) {
+		return nil
+	}
+	data, err := json.Marshal(l)
+	if err == nil {
+		err = durable.WriteFile(r.path, data, 0o600)
+	}
+	if err != nil {
+		return fmt.Errorf("saving the peers of the tunnels: %w", err)
+	}
+	r.saved = l
+	return nil
+}
+
+// tell takes a contact from outside the log, unless it would draw another's traffic. known includes this node.
+func (r *roster) tell(n state.Node, known []state.Node, v state.View, now time.Time) error {
+	if reason := n.CheckContact(); reason != "" {
+		return fmt.Errorf("node %s: %s", n.Name, reason)
+	}
+	addr, newest := n.Addr.Addr(), uint64(0)
+	if !addr.Is4() || v.PodCIDR().Contains(addr) {
+		return fmt.Errorf("node %s can't have the address %s", n.Name, addr)
+	}
+	holder := v.HolderOf(addr, n.Name)
+	for _, other := range known {
+		for _, theirs := range other.Tunnels {
+			newest = max(newest, theirs.Generation)
+			if other.Name != n.Name && slices.ContainsFunc(n.Tunnels, func(t state.Tunnel) bool { return sameKey(t, theirs) }) {
+				return fmt.Errorf("node %s claims the tunnel key of node %s", n.Name, other.Name)
+			}
+		}
+		if other.Name != n.Name && other.Addr.Addr() == addr {
+			holder = other.Name
+		}
+	}
+	if holder != "" {
+		return fmt.Errorf("%s is the address of node %s", addr, holder)
+	}
+	if slices.ContainsFunc(n.Tunnels, func(t state.Tunnel) bool { return t.Generation > newest+maxGenerationLead }) {
+		return fmt.Errorf("the tunnel keys of node %s are far ahead of the mesh's generation %d", n.Name, newest)
+	}
+	r.told[n.Name] = told{n.Contact(), now}
+	return nil
+}
