@@ -151,6 +151,9 @@ func (e *end) change(device *wgtypes.Device, peers []Peer, hidden bool) (c wgtyp
 		switch {
 		case !ok:
 			c.Peers = append(c.Peers, wgtypes.PeerConfig{PublicKey: have.PublicKey, Remove: true})
+		case p.Endpoint == nil && !have.LastHandshakeTime.IsZero() && time.Since(have.LastHandshakeTime) > silence:
+			// Only that peer can open the tunnel, and WireGuard would ignore it if its clock has gone back. A new entry has no time.
+			c.Peers = append(c.Peers, wgtypes.PeerConfig{PublicKey: have.PublicKey, Remove: true})
 		case len(have.AllowedIPs) == 1 && have.AllowedIPs[0].String() == p.AllowedIPs[0].String():
 			if delete(want, have.PublicKey); e.misaimed(have, aimed[have.PublicKey]) {
 				p.ReplaceAllowedIPs, p.AllowedIPs = false, nil
