@@ -180,3 +180,19 @@ func TestRaftFilesOfLevel10Open(t *testing.T) {
 	assert.JSONEq(t, string(read(t, "testdata/"+level10, "state.json")), snapshot.String(), "a field is lost")
 	assert.Contains(t, roundTripCommands(t, "testdata/"+level10), state.KindJoinCluster)
 }
+
+func TestRaftFilesOfLevel11Open(t *testing.T) {
+	const level11 = "6faff2be"
+	found, err := quorum.Inspect(fixture.Unpack(t, level11, "raft"), slog.New(slog.DiscardHandler))
+	require.NoError(t, err)
+	for name, want := range map[string]string{"fra": "172.20.0.2", "nyc": "172.20.0.3"} { // from the snapshot, and from the log
+		e, _ := found.View.Enrolment(name)
+		assert.Equal(t, want, e.Address.String())
+	}
+	ams, _ := found.View.Node("ams")
+	assert.Equal(t, []string{"203.0.113.7", "ams.example.org"}, ams.Endpoints)
+	var snapshot bytes.Buffer
+	require.NoError(t, found.View.Snapshot(&snapshot))
+	assert.JSONEq(t, string(read(t, "testdata/"+level11, "state.json")), snapshot.String(), "a field is lost")
+	assert.Contains(t, roundTripCommands(t, "testdata/"+level11), state.KindUseToken)
+}
