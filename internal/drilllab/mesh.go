@@ -11,6 +11,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/internal/drill"
+	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/test/lab"
 	"github.com/drover-mesh/drover/test/wan"
 )
@@ -30,9 +31,10 @@ func Name() string { return namePrefix + strconv.Itoa(os.Getpid()) }
 // Options describe a mesh.
 type Options struct {
 	Sites      int
-	Disk       int64  // the size of each site's own disk; with 0 the sites share the host's
-	Strict     bool   // the last site is the only server
-	Executable string // drover; the default is this program
+	Disk       int64             // the size of each site's own disk; with 0 the sites share the host's
+	Strict     bool              // the last site is the only server
+	NAT        map[string]string // the kinds of routers, by site; see [lab.Host]
+	Executable string            // drover; the default is this program
 }
 
 // Mesh is a lab whose nodes allow drills.
@@ -50,11 +52,15 @@ func Up(ctx context.Context, o Options) (*Mesh, error) {
 	}
 	hosts := map[string]lab.Host{}
 	for _, name := range lab.SiteNames(o.Sites) {
-		hosts[name] = lab.Host{Disk: o.Disk}
+		hosts[name] = lab.Host{Disk: o.Disk, NAT: o.NAT[name]}
+	}
+	overlay := state.VXLAN
+	if len(o.NAT) > 0 {
+		overlay = state.WireGuard
 	}
 	l, err := lab.Up(ctx, lab.Options{
 		Name: Name(), Sites: o.Sites, Executable: o.Executable, Conditions: wan.Conditions{Rate: linkRate, Delay: linkDelay}, Hosts: hosts, Drills: true,
-		Strict: o.Strict,
+		Strict: o.Strict, Overlay: overlay,
 	}, func(string) {})
 	if err != nil {
 		return nil, err

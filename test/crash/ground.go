@@ -29,7 +29,8 @@ type ground struct {
 	out     io.Writer
 	drover  string
 	redis   drilllab.Subject
-	strict  bool // with one server, which a backup can restore
+	strict  bool              // with one server, which a backup can restore
+	nat     map[string]string // see [drilllab.Options]
 	freezer string
 	clean   map[string]lab.Footprint // of each site without a pod
 	used    map[string]seen          // by it and its agent then
@@ -44,6 +45,9 @@ func newGround(ctx context.Context, o options, out io.Writer) (*ground, error) {
 		return nil, fmt.Errorf("%w: run make build", err)
 	}
 	g := &ground{out: out, drover: drover, freezer: freezerRoot(), strict: o.life > 0 && o.seed%3 == 0}
+	if o.life > 0 && o.seed%4 == 0 {
+		g.nat = map[string]string{"fra": lab.Home, "nyc": lab.CGNAT, "sin": lab.Cloud}
+	}
 	if g.redis, err = drilllab.Redis(ctx, g.say); err != nil {
 		return nil, err
 	}
@@ -67,7 +71,7 @@ func (g *ground) say(line string) { fmt.Fprintln(g.out, "crash:", line) }
 func (g *ground) up(ctx context.Context) error {
 	begun := time.Now()
 	var err error
-	if g.Mesh, err = drilllab.Up(ctx, drilllab.Options{Sites: sites, Disk: diskSize, Executable: g.drover, Strict: g.strict}); err != nil {
+	if g.Mesh, err = drilllab.Up(ctx, drilllab.Options{Sites: sites, Disk: diskSize, Executable: g.drover, Strict: g.strict, NAT: g.nat}); err != nil {
 		return err
 	}
 	if err := g.LoadImages(ctx, g.redis, g.say); err != nil {

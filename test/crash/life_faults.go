@@ -28,7 +28,7 @@ func (e *edge) faults() []kind {
 			}}
 		}}
 	}
-	return []kind{
+	return append(e.natFaults(), []kind{
 		at("kill", "kill the agent of %s", func(ctx context.Context, site string) error { return e.SignalAgent(ctx, site, unix.SIGKILL) }),
 		at("reboot", "reboot %s", e.reboot),
 		at("power", "cut the power of %s", e.powerCut),
@@ -43,6 +43,24 @@ func (e *edge) faults() []kind {
 		}),
 		at("ahead", "start %s 70 days ahead", func(ctx context.Context, site string) error { return e.wrongClock(ctx, site, 70*24*time.Hour) }),
 		at("behind", "start %s 3 hours behind", func(ctx context.Context, site string) error { return e.wrongClock(ctx, site, -3*time.Hour) }),
+	}...)
+}
+
+// natFaults lists those of routers and relays, if the mesh has any.
+func (e *edge) natFaults() []kind {
+	if len(e.nat) == 0 {
+		return nil
+	}
+	at := func(name, what string, sites []string, do func(ctx context.Context, site string) error) kind {
+		return kind{name, func() step {
+			site := sites[e.rand.IntN(len(sites))]
+			return step{name: fmt.Sprintf("FAULT "+what, site), do: func(ctx context.Context) error { return do(ctx, site) }}
+		}}
+	}
+	return []kind{
+		at("renumber", "give the router of %s another public address", []string{"fra", "nyc"}, e.Renumber),
+		at("flush", "make the router of %s forget its connections", []string{"fra", "nyc", "sin"}, e.FlushNAT),
+		at("relay", "kill the relay of %s", []string{"ams", "sin"}, func(_ context.Context, site string) error { return e.KillRelay(site) }),
 	}
 }
 

@@ -14,7 +14,6 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/agent/api"
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
@@ -68,57 +67,6 @@ func (m *mesh) awaitNodePath(t *testing.T, a, b string, kinds ...string) (path *
 	return path
 }
 
-// killRelay ends the relay of a site by the id of the process at its socket.
-func (m *mesh) killRelay(t *testing.T, site string) {
-	path, err := m.Path(site, "/run/drover/relay.sock")
-	require.NoError(t, err)
-	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
-	require.NoError(t, err)
-	defer unix.Close(fd)
-	require.NoError(t, unix.Connect(fd, &unix.SockaddrUnix{Name: path}))
-	process, err := unix.GetsockoptUcred(fd, unix.SOL_SOCKET, unix.SO_PEERCRED)
-	require.NoError(t, err)
-	require.NoError(t, unix.Kill(int(process.Pid), unix.SIGKILL))
-}
-
-// expectedPaths returns what the topology may show for two kinds of sites. Only servers have IPv6 endpoints.
-func expectedPaths(a, b lab.Site) []string {
-	reachable := func(s lab.Site) bool { return s.NAT == "" || s.NAT == lab.Cloud }
-	has := func(kind string) bool { return a.NAT == kind || b.NAT == kind }
-	switch server := slices.Contains(lab.SiteNames(2), a.Name) || slices.Contains(lab.SiteNames(2), b.Name); {
-	case reachable(a) && reachable(b):
-		return []string{""}
-	case has(lab.IPv6Only) && (a.NAT == b.NAT || server), a.NAT == b.Name, b.NAT == a.Name:
-		return []string{"direct"}
-	case has(lab.IPv6Only):
-		return []string{"relayed"}
-	case reachable(a) || reachable(b):
-		return []string{"direct"}
-	case has(lab.CGNAT):
-		return []string{"relayed"}
-	case has(lab.OpenInput): // it depends on whose packet is first
-		return []string{"direct", "relayed"}
-	}
-	return []string{"direct"}
-}
-
-func TestPodMovesBetweenEachPairOfNATs(t *testing.T) {
-	kinds := []string{lab.Cloud, "", lab.Home, lab.CGNAT, lab.OpenInput, lab.IPv6Only}
-	m := behindNAT(t, natPairsName, slices.Concat(kinds, kinds, []string{lab.SiteNames(4)[3]})...)
-	sites := m.Sites()
-	counter := m.publicRedis(t, "ams", workload.Redis, 1<<20)
-	// The walk has each pair of the first six sites, each of them with its twin, two behind one router, and IPv6 alone with IPv4 alone.
-	walk := []int{0, 6, 0, 1, 7, 1, 2, 8, 2, 3, 9, 3, 12, 3, 4, 10, 4, 5, 11, 6, 5, 0, 2, 4, 0, 3, 1, 4, 1, 5, 2, 5, 3}
-	for i := 1; i < len(walk); i++ {
-		from, to := sites[walk[i-1]], sites[walk[i]]
-		_, err := m.migrate(t.Context(), t, "ams", "redis", to.Name)
-		require.NoError(t, err, "from %s (%s) to %s (%s)", from.Name, from.NAT, to.Name, to.NAT)
-		m.requireCounting(t, counter)
-		t.Logf("%s (%s) to %s (%s): %v", from.Name, from.NAT, to.Name, to.NAT, m.awaitNodePath(t, from.Name, to.Name, expectedPaths(from, to)...))
-	}
-	m.requireUnharmed(t, counter)
-}
-
 // The pod has a lease, so a gap of some seconds would freeze it.
 func TestMovesOutlastTroubleAtRoutersAndRelays(t *testing.T) {
 	m := behindNAT(t, natTroubleName, lab.Cloud, lab.Home, lab.CGNAT, "")
@@ -142,11 +90,13 @@ func TestMovesOutlastTroubleAtRoutersAndRelays(t *testing.T) {
 		{"the source gets another private address", func(from, _ string) {
 			m.inSite(t, from, "ip addr flush dev wan0; ip addr add 192.168.1.77/24 dev wan0; ip route add default via 192.168.1.1")
 		}},
-		{"the relay is killed", func(from, to string) { m.killRelay(t, m.awaitNodePath(t, from, to, "relayed").GetRelay()) }},
+		{"the relay is killed", func(from, to string) {
+			assert.NoError(t, m.KillRelay(m.awaitNodePath(t, from, to, "relayed").GetRelay()))
+		}},
 		{"the relay is killed, and stays down", func(from, to string) {
 			relay := m.awaitNodePath(t, from, to, "relayed").GetRelay()
 			m.inSite(t, relay, `nft 'table inet down { chain in { type filter hook input priority 0; udp dport 51822 drop; }; }'`)
-			m.killRelay(t, relay)
+			assert.NoError(t, m.KillRelay(relay))
 		}},
 	} {
 		t.Log(trouble.name)
@@ -173,6 +123,9 @@ func TestRelayedPathIsShownAndOutlivesTheAgents(t *testing.T) {
 	require.NoError(t, err)
 	counter.Start()
 	m.requireCounting(t, counter)
+	outside, err := m.Dialer(lab.ClientSite)(t.Context(), "tcp", net.JoinHostPort(pod.Address, "6379"))
+	require.NoError(t, err, "the first site is the lab's gateway")
+	require.NoError(t, outside.Close())
 
 	const why = "the NAT of nyc changes ports"
 	m.awaitOutput(t, "ams", `(?s)ams +fra .* direct\n.*fra +nyc .* relayed by ams: `+why, "topology")

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -83,7 +85,9 @@ func (l *Lab) natYAML(me Site) string {
 			}
 		}
 	}
-	return fmt.Sprintf("nodeCIDR: %s\nendpoints: [%s]\njoinEndpoints: [%s]\n", state.DefaultNodeCIDR(), strings.Join(endpoints, ", "), strings.Join(entrances, ", "))
+	gateway := me.Name == sites[0].Name // a pod behind NAT can't answer the outside host directly
+	return fmt.Sprintf("nodeCIDR: %s\nendpoints: [%s]\njoinEndpoints: [%s]\ngateway: %t\n",
+		state.DefaultNodeCIDR(), strings.Join(endpoints, ", "), strings.Join(entrances, ", "), gateway)
 }
 
 // FlushNAT makes a site's router forget all connections, as a restart does.
@@ -94,4 +98,25 @@ func (l *Lab) FlushNAT(ctx context.Context, site string) error {
 // Renumber gives a site's router the next public IPv4 address: 10.77.N.2 after 10.77.N.1, and so on.
 func (l *Lab) Renumber(ctx context.Context, site string) error {
 	return l.tellRouter(ctx, "nat/renumber", url.Values{"site": {site}}, "changing the public address of site "+site)
+}
+
+// KillRelay ends the relay of a site as a crash would. A running agent starts another.
+func (l *Lab) KillRelay(site string) error {
+	path, err := l.Path(site, "/run/drover/relay.sock")
+	if err != nil {
+		return err
+	}
+	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return err
+	}
+	defer unix.Close(fd) //nolint:errcheck // nothing is written
+	if err := unix.Connect(fd, &unix.SockaddrUnix{Name: path}); err != nil {
+		return fmt.Errorf("finding the relay of site %s: %w", site, err)
+	}
+	process, err := unix.GetsockoptUcred(fd, unix.SOL_SOCKET, unix.SO_PEERCRED)
+	if err != nil {
+		return err
+	}
+	return unix.Kill(int(process.Pid), unix.SIGKILL)
 }

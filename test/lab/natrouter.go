@@ -101,13 +101,16 @@ func natRules(kind string) string {
 }`, in, out, input, forward)
 }
 
-// open makes the router of a site, and returns its end of the WAN.
-func (all natRouters) open(s Site) (wan.Site, error) {
+// open makes the router of a site, and returns its end of the WAN. It also leads the network pods there, if that is valid.
+func (all natRouters) open(s Site, pods netip.Prefix) (wan.Site, error) {
 	r := &natRouter{ns: netns.None(), public: s.Address}
 	err := inNamespace(&r.ns, func() error {
 		errs := []error{
 			ip("link add lan type bridge\nlink set lan up\naddr add %s/24 dev lan\naddr add fe80::1/64 dev lan nodad\nroute add %s dev lan\n", lanRouter, s.Address6),
 			script(natRules(s.NAT), "nft", "-f", "-"),
+		}
+		if pods.IsValid() {
+			errs = append(errs, ip("route add %s via 192.168.1.%d\n", pods, lanHost))
 		}
 		for path, value := range map[string]string{
 			"ipv4/ip_forward": "1", "ipv6/conf/all/forwarding": "1", "netfilter/nf_conntrack_udp_timeout": "30", "netfilter/nf_conntrack_udp_timeout_stream": "30",
@@ -117,6 +120,9 @@ func (all natRouters) open(s Site) (wan.Site, error) {
 		return errors.Join(errs...)
 	})
 	site := wan.Site{Name: s.Name, Prefixes: []netip.Prefix{netip.PrefixFrom(s.Address, 24), netip.PrefixFrom(s.Address6, 128)}}
+	if pods.IsValid() {
+		site.Prefixes = append(site.Prefixes, pods)
+	}
 	if err == nil {
 		site.Device, err = wan.OpenDevice(wan.Device{
 			NetNS: fmt.Sprint("/proc/self/fd/", int(r.ns)), Name: wanDevice, MTU: wanMTU, Addresses: []netip.Prefix{netip.PrefixFrom(s.Address, 32)}, Routes: wanRoutes(),

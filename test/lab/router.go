@@ -46,8 +46,10 @@ func RunRouter(ctx context.Context, dir string, log *slog.Logger) error {
 		site := wan.Site{Name: s.Name, Device: -1} // it shares another's router
 		if s.NAT == "" {
 			site, err = l.connect(s, i == 0)
+		} else if i == 0 && s.NAT == Cloud {
+			site, err = routers.open(s, l.plan.PodCIDR)
 		} else if slices.Contains(NATKinds(), s.NAT) {
-			site, err = routers.open(s)
+			site, err = routers.open(s, netip.Prefix{})
 		}
 		if err != nil {
 			for _, opened := range sites {
