@@ -42,8 +42,9 @@ func WithTunnels(ctx context.Context, c configs.Config, identity *transport.Iden
 		return err
 	}
 	defer links.Close()
-	keeper := nat.FromBackup(nat.Config{Agent: c, Router: devices.Router, Tunnels: devices.Tunnels, Log: log}, v)
-	exchange := nat.Exchange{Keeper: keeper, Transport: links, Trusts: func(string) bool { return false }}
+	keeper := nat.New(nat.Config{Agent: c, Router: devices.Router, Tunnels: devices.Tunnels, View: state.New().View, CaughtUp: nil, Log: log})
+	keeper.BeginWith(v)
+	exchange := nat.Exchange{Keeper: keeper, Transport: links, Trusts: func(string) bool { return false }, Detached: func() bool { return true }}
 	var loops sync.WaitGroup
 	defer loops.Wait()
 	running, stop := context.WithCancel(ctx)

@@ -31,10 +31,10 @@ func TestChangeOfAPeer(t *testing.T) {
 		want        []string
 	}{
 		"a learned endpoint stays while it works": {before: at("192.0.2.1"), now: at("192.0.2.1")},
-		"and not longer":                          {before: at("192.0.2.1"), now: at("192.0.2.1"), silent: time.Hour, want: []string{"192.0.2.1:7"}},
-		"a name leads elsewhere":                  {before: at("192.0.2.1"), now: at("192.0.2.2"), want: []string{"192.0.2.2:7"}},
-		"a hidden peer is left alone":             {before: Peer{Hidden: true}, now: Peer{Hidden: true}},
-		"its clock may have gone back":            {before: Peer{Hidden: true}, now: Peer{Hidden: true}, silent: time.Hour, want: []string{"remove", "<nil>"}},
+		"and not longer":               {before: at("192.0.2.1"), now: at("192.0.2.1"), silent: time.Hour, want: []string{"192.0.2.1:7"}},
+		"a name leads elsewhere":       {before: at("192.0.2.1"), now: at("192.0.2.2"), want: []string{"192.0.2.2:7"}},
+		"a hidden peer is left alone":  {before: Peer{Hidden: true}, now: Peer{Hidden: true}},
+		"its clock may have gone back": {before: Peer{Hidden: true}, now: Peer{Hidden: true}, silent: time.Hour, want: []string{"remove", "<nil>"}},
 	} {
 		e := newEnd(Config{}, 0, 1, wgtypes.Key{2})
 		change := func(p Peer, have ...wgtypes.Peer) wgtypes.Config {

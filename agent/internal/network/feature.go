@@ -49,7 +49,7 @@ func New(env feature.Env, host Host, m mesh.Feature) (f Feature, err error) {
 	self, s := env.Node.Name, newStack(env, m)
 	f.Problems, f.OnFlush, f.Close = s.allProblems, s.onFlush, tracked.Close
 	f.Paths = host.Devices.Traversal
-	hooks := routing.Hooks{Sandbox: host.Sandbox, BeforePod: s.beforePod, AfterFlush: s.restoreTables}
+	hooks := routing.Hooks{Sandbox: host.Sandbox, BeforePod: s.beforePod, AfterFlush: s.restoreTables, NAT: nil}
 	if d := host.Devices; d.Tunnels != nil {
 		hooks.NAT = nat.New(nat.Config{Agent: env.Config, Router: d.Router, Tunnels: d.Tunnels, View: m.Quorum.View, CaughtUp: m.Reader.CaughtUp(), Log: env.LogFor("tunnel")})
 		exchange := nat.Exchange{Keeper: hooks.NAT, Transport: m.Transport, Trusts: m.Trust.Trusts, Detached: func() bool { return m.Quorum.Lag() == quorum.Detached }}

@@ -53,13 +53,8 @@ func New(c Config) *Keeper {
 	return k
 }
 
-// FromBackup returns a Keeper that never has a state, and begins with the nodes in v.
-func FromBackup(c Config, v state.View) *Keeper {
-	c.View = state.New().View
-	k := New(c)
-	k.roster.saved = k.roster.list(v, true, time.Now())
-	return k
-}
+// BeginWith takes the nodes of a backup in place of saved ones. Call it before Run.
+func (k *Keeper) BeginWith(v state.View) { k.roster.saved = k.roster.list(v, true, time.Now()) }
 
 func (k *Keeper) current() bool {
 	select {
