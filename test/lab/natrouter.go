@@ -149,8 +149,9 @@ func (l *Lab) plugLAN(routers natRouters, s Site, on bool) error {
 	if err != nil {
 		return err
 	}
+	mac := append(net.HardwareAddr{0x02, 0}, s.Address.AsSlice()...) // the same after a reboot
 	err = inNamespace(&r.ns, func() error {
-		return ip("link add to-%s master lan up type veth peer name %s netns %d\nneigh flush dev lan\n", s.Name, wanDevice, init)
+		return ip("link add to-%s master lan up type veth peer name %s address %s netns %d\nneigh flush dev lan\n", s.Name, wanDevice, mac, init)
 	})
 	if err != nil {
 		return err
