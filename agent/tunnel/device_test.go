@@ -49,3 +49,8 @@ func TestChangeOfAPeer(t *testing.T) {
 		require.Equal(t, c.want, describe(change(c.now, have)), name)
 	}
 }
+
+func TestRelayPortAvoidsTheOverlays(t *testing.T) {
+	require.Equal(t, uint16(51822), Config{Port: 51820, VXLAN: 4789}.relayPort())
+	require.Equal(t, uint16(7405), Config{Port: 7402, VXLAN: 7404}.relayPort(), "as in a mesh that the chart has created")
+}

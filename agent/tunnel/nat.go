@@ -25,8 +25,13 @@ type NAT struct {
 	RelayRate int64
 }
 
-// RelayPort returns the UDP port of the relays. port is [Config.Port].
-func RelayPort(port uint16) uint16 { return port + slots }
+// relayPort returns the first UDP port after those of WireGuard that the overlay does not use.
+func (c Config) relayPort() uint16 {
+	if c.Port+slots == c.VXLAN {
+		return c.VXLAN + 1
+	}
+	return c.Port + slots
+}
 
 func relaySocket(runDir string) string { return filepath.Join(runDir, "relay.sock") }
 
@@ -37,7 +42,7 @@ func (t *Tunnels) socketOf(e *end) string {
 // plan describes the peers of some ends.
 func (t *Tunnels) plan(ends ...*end) *traversal.Plan {
 	n := t.cfg.NAT
-	plan := &traversal.Plan{Node: n.Node, Self: n.Addr, RelayPort: RelayPort(t.cfg.Port), Inner: n.Inner, Rate: n.RelayRate}
+	plan := &traversal.Plan{Node: n.Node, Self: n.Addr, RelayPort: t.cfg.relayPort(), Inner: n.Inner, Rate: n.RelayRate}
 	for _, e := range ends {
 		out := traversal.End{Private: e.private[:]}
 		if !n.Hidden { // a hidden node may reach this one only by way of its relay
@@ -70,8 +75,8 @@ func (t *Tunnels) setRelay(ctx context.Context) error {
 	_, err := traversal.Call(ctx, socket, t.plan(t.ends...))
 	if errors.Is(err, traversal.ErrNotRunning) {
 		t.relay.unwatch()
-		t.cfg.Log.Info("starting the relay for nodes behind NAT", "port", RelayPort(t.cfg.Port))
-		if err = start(ctx, slices.Concat(t.cfg.Program, []string{"--relay", fmt.Sprint(RelayPort(t.cfg.Port)), "--control", socket})); err == nil {
+		if err = start(ctx, slices.Concat(t.cfg.Program, []string{"--relay", fmt.Sprint(t.cfg.relayPort()), "--control", socket})); err == nil {
+			t.cfg.Log.Info("started the relay for nodes behind NAT", "port", t.cfg.relayPort())
 			_, err = traversal.Call(ctx, socket, t.plan(t.ends...))
 		}
 	}
