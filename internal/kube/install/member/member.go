@@ -130,7 +130,7 @@ func (m *Member) Start(ctx context.Context) (configs.Config, state.KubernetesNod
 // fixedFields are the fields of the agent's configuration that the chart's "agent" may not set.
 var fixedFields = []string{
 	"node", "address", "gossip", "join", "role", "servers", "trust", "podCIDR", "podCIDR6", "overlay", "labels",
-	"identity", "stateDir", "runDir", "socket",
+	"identity", "stateDir", "runDir", "socket", "endpoints", "nodeCIDR", "joinEndpoints",
 }
 
 // config returns the agent's configuration, and its text.
@@ -139,6 +139,7 @@ func (m *Member) config(r record) (configs.Config, []byte, error) {
 	c.Node, c.Identity, c.Labels = r.Name, m.identity(), map[string]string{install.ClusterLabel: r.Kubernetes.Cluster}
 	c.Address, c.Gossip = netip.AddrPortFrom(r.Addr, m.Settings.Mesh.Port), netip.AddrPortFrom(r.Addr, m.gossipPort(r))
 	c.Join, c.PodCIDR, c.PodCIDR6 = r.Mesh.Gossip, r.Mesh.PodCIDR, r.Mesh.PodCIDR6
+	c.NodeCIDR, c.JoinEndpoints = r.Mesh.NodeCIDR, r.Mesh.JoinEndpoints
 	c.Overlay.Port, c.Overlay.InnerPort = r.Mesh.OverlayPort, r.Mesh.InnerPort
 	if r.Mesh.Backend != "" {
 		c.Overlay.Backend = r.Mesh.Backend
