@@ -122,6 +122,9 @@ func (c *cli) initHost(cmd *cobra.Command, n *joiningNode, name, podCIDR, podCID
 	if err != nil {
 		return err
 	}
+	if reason := checkNetworks(config); reason != "" {
+		return api.Errorf(api.InvalidArgument, what, "%s", reason).WithCure("choose another --node-cidr")
+	}
 	p := nodeFilesOf(n.config, config)
 	if err := p.checkUnused(what); err != nil {
 		return err
@@ -149,6 +152,14 @@ func (c *cli) initHost(cmd *cobra.Command, n *joiningNode, name, podCIDR, podCID
 		return err
 	}
 	return c.print(result, func(w io.Writer) error { return result.write(w, n) })
+}
+
+// checkNetworks returns why a new mesh would refuse its first node's networks, or "".
+func checkNetworks(c configs.Config) string {
+	m := state.New()
+	m.Apply(state.SetMesh{PodCIDR: c.PodCIDR, Backend: c.Overlay.Backend})
+	m.Apply(state.RaiseFeatureLevel{Level: state.MaxFeatureLevel})
+	return m.Apply(state.SetMesh{PodCIDR: c.PodCIDR, Backend: c.Overlay.Backend, NodeCIDR: c.NodeCIDR}).Reason
 }
 
 // encryptionOf says whether a backend encrypts pod traffic.
