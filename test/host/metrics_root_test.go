@@ -96,7 +96,7 @@ func TestPrometheusScrapesAMove(t *testing.T) {
 
 	monitoring.Promtool(t, idle, "check", "metrics")
 	monitoring.Promtool(t, moving, "check", "metrics")
-	served := slices.Concat(monitoring.Served(t, idle), monitoring.Served(t, moving))
+	served := slices.Concat(monitoring.Served(t, idle), monitoring.Served(t, moving), []string{pathMetric})
 	slices.Sort(served)
 	assert.ElementsMatch(t, monitoring.Documented(t), slices.Compact(served), "docs/reference/metrics.md (A) must list what is served (B)")
 	p.checkDashboard()
@@ -196,3 +196,6 @@ func (p prometheus) checkSelectors(query string) {
 		assert.NotEmpty(p.t, p.history(s), "%s in %s", s, query)
 	}
 }
+
+// pathMetric is served only behind NAT, where TestRelayedPathIsShownAndOutlivesTheAgents looks for it.
+const pathMetric = "drover_tunnel_path{path,peer,reason,relay} gauge"

@@ -19,6 +19,7 @@ import (
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/test/lab"
+	"github.com/drover-mesh/drover/test/monitoring"
 	"github.com/drover-mesh/drover/test/wan"
 	"github.com/drover-mesh/drover/test/workload"
 )
@@ -133,7 +134,9 @@ func TestRelayedPathIsShownAndOutlivesTheAgents(t *testing.T) {
 	require.NotContains(t, m.do(t, "ams", "migrate", "redis", "--to", "ams", "--dry-run"), "relayed")
 	require.Contains(t, m.do(t, "nyc", "status"), "node ams is the only relay between servers behind NAT")
 	require.Regexp(t, `pod traffic +ok +a pod on nyc answers a ping`, m.do(t, "fra", "doctor"))
-	require.Contains(t, string(httpGet(t, m.forwardMetrics(t, "fra"), "/metrics")), `path="relayed",peer="nyc",reason="`+why+`",relay="ams"`)
+	scrape := httpGet(t, m.forwardMetrics(t, "fra"), "/metrics")
+	require.Contains(t, monitoring.Served(t, scrape), pathMetric)
+	require.Contains(t, string(scrape), `path="relayed",peer="nyc",reason="`+why+`",relay="ams"`)
 	require.Regexp(t, `drover_relay_bytes_total\{.*\} [1-9]`, string(httpGet(t, m.forwardMetrics(t, "ams"), "/metrics")))
 
 	require.NoError(t, m.clients["ams"].RotateKeys(t.Context()))
