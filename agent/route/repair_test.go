@@ -137,7 +137,7 @@ func TestSetTouchesNothingOfOthers(t *testing.T) {
 		}
 	}
 	rule := netlink.NewRule()
-	rule.Priority, rule.Table, rule.Family = 100, 100, netlink.FAMILY_V4
+	rule.Priority, rule.Table, rule.Family = 9000, 100, netlink.FAMILY_V4 // ours would move ahead of an earlier one
 	require.NoError(t, ams.nl.RuleAdd(rule))
 	with := ams.dump()
 	stray := netlink.NewRule()
