@@ -56,10 +56,14 @@ func (t *Tunnels) setDevice(ctx context.Context, e *end, mtu int) error {
 	met := map[string]peerTimes{}
 	for _, p := range device.Peers {
 		key := p.PublicKey.String()
-		met[key] = peerTimes{since: e.met[key].since, last: p.LastHandshakeTime}
-		if e.met[key].since.IsZero() {
-			met[key] = peerTimes{since: time.Now(), last: p.LastHandshakeTime}
+		m := e.met[key]
+		if m.since.IsZero() {
+			m.since = time.Now()
 		}
+		if !m.last.Equal(p.LastHandshakeTime) {
+			m.last, m.noticed = p.LastHandshakeTime, time.Now()
+		}
+		met[key] = m
 	}
 	e.met = met
 	return raise(name, mtu)
@@ -151,7 +155,7 @@ func (e *end) change(device *wgtypes.Device, peers []Peer, hidden bool) (c wgtyp
 		switch {
 		case !ok:
 			c.Peers = append(c.Peers, wgtypes.PeerConfig{PublicKey: have.PublicKey, Remove: true})
-		case p.Endpoint == nil && !have.LastHandshakeTime.IsZero() && time.Since(have.LastHandshakeTime) > silence:
+		case p.Endpoint == nil && e.lapsed(have):
 			// Only that peer can open the tunnel, and WireGuard would ignore it if its clock has gone back. A new entry has no time.
 			c.Peers = append(c.Peers, wgtypes.PeerConfig{PublicKey: have.PublicKey, Remove: true})
 		case len(have.AllowedIPs) == 1 && have.AllowedIPs[0].String() == p.AllowedIPs[0].String():
@@ -166,6 +170,12 @@ func (e *end) change(device *wgtypes.Device, peers []Peer, hidden bool) (c wgtyp
 		c.Peers = append(c.Peers, p)
 	}
 	return c, c.PrivateKey != nil || c.ListenPort != nil || len(c.Peers) > 0
+}
+
+// lapsed reports whether a peer's handshakes have ended. It uses the monotonic clock, so that setting the time ends no session.
+func (e *end) lapsed(have wgtypes.Peer) bool {
+	m := e.met[have.PublicKey.String()]
+	return !m.last.IsZero() && m.last.Equal(have.LastHandshakeTime) && time.Since(m.noticed) > silence
 }
 
 // misaimed reports whether a peer needs another endpoint. One that WireGuard has learned stays while it works.

@@ -28,12 +28,14 @@ func TestChangeOfAPeer(t *testing.T) {
 	for name, c := range map[string]struct {
 		before, now Peer
 		silent      time.Duration
+		clockSet    bool
 		want        []string
 	}{
 		"a learned endpoint stays while it works": {before: at("192.0.2.1"), now: at("192.0.2.1")},
 		"and not longer":               {before: at("192.0.2.1"), now: at("192.0.2.1"), silent: time.Hour, want: []string{"192.0.2.1:7"}},
 		"a name leads elsewhere":       {before: at("192.0.2.1"), now: at("192.0.2.2"), want: []string{"192.0.2.2:7"}},
 		"a hidden peer is left alone":  {before: Peer{Hidden: true}, now: Peer{Hidden: true}},
+		"this host's clock was set":    {before: Peer{Hidden: true}, now: Peer{Hidden: true}, silent: time.Hour, clockSet: true},
 		"its clock may have gone back": {before: Peer{Hidden: true}, now: Peer{Hidden: true}, silent: time.Hour, want: []string{"remove", "<nil>"}},
 	} {
 		e := newEnd(Config{}, 0, 1, wgtypes.Key{2})
@@ -46,6 +48,11 @@ func TestChangeOfAPeer(t *testing.T) {
 			PublicKey: key, AllowedIPs: change(c.before).Peers[0].AllowedIPs, LastHandshakeTime: time.Now().Add(-c.silent),
 			Endpoint: net.UDPAddrFromAddrPort(netip.MustParseAddrPort("198.51.100.1:9")),
 		}
+		times := peerTimes{last: have.LastHandshakeTime, noticed: have.LastHandshakeTime}
+		if c.clockSet {
+			times.noticed = time.Now()
+		}
+		e.met[key.String()] = times
 		require.Equal(t, c.want, describe(change(c.now, have)), name)
 	}
 }

@@ -43,8 +43,8 @@ type watched struct {
 	control net.Conn // nil for a kernel device, or after the process exits
 }
 
-// peerTimes records when a peer's key was first seen on the device, and the time of the last handshake.
-type peerTimes struct{ since, last time.Time }
+// peerTimes records when a peer's key was first seen on the device, the time of the last handshake, and when that was first read.
+type peerTimes struct{ since, last, noticed time.Time }
 
 func newEnd(cfg Config, slot int, generation uint64, private wgtypes.Key) *end {
 	return &end{
