@@ -15,8 +15,8 @@ import (
 // the host can be reached without having sent first. The reply is a hash of the datagram, which no other service gives.
 const (
 	nonceSize = sha256.Size // a reply is no longer than its cause
-	// DialBackTimeout is how long a joining host has to reply.
-	DialBackTimeout = 3 * time.Second
+	// dialBackTimeout is how long a joining host has to reply.
+	dialBackTimeout = 3 * time.Second
 	dialBackEvery   = 200 * time.Millisecond
 )
 
@@ -61,7 +61,7 @@ func (r EnrolRequest) DialBack(ctx context.Context, from netip.Addr, to []netip.
 	}
 	defer socket.Close()
 	want, buffer := sha256.Sum256(r.Nonce), make([]byte, nonceSize+1)
-	for end := time.Now().Add(DialBackTimeout); time.Now().Before(end) && ctx.Err() == nil; {
+	for end := time.Now().Add(dialBackTimeout); time.Now().Before(end) && ctx.Err() == nil; {
 		_ = socket.SetDeadline(time.Now().Add(dialBackEvery)) // the socket is open
 		sent := false
 		for _, addr := range to {

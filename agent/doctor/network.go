@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/netip"
 
+	"github.com/drover-mesh/drover/internal/traversal"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -85,7 +86,7 @@ func checkMTU(host Host, cfg Config) []Finding {
 
 // checkTunnelledMTU is for a node behind NAT, whose pods have the least MTU on any link.
 func checkTunnelledMTU(host Host) []Finding {
-	const need = minMTU + vxlanBytes + wireguardBytes + 8 // with a relay's header
+	const need = minMTU + vxlanBytes + wireguardBytes + traversal.Overhead
 	f := Finding{Check: "mtu", Level: OK, Found: fmt.Sprint(minMTU, " for pods"), Why: fmt.Sprintf("below %d, pods' packets travel in fragments, which some routers drop", need)}
 	if device, err := host.Device(netip.Addr{}); err == nil {
 		f.Found = fmt.Sprintf("%d on %s, %s", device.MTU, device.Name, f.Found)

@@ -35,7 +35,7 @@ func best(addrs []netip.Addr) []netip.Addr {
 	slices.SortFunc(addrs, netip.Addr.Compare)
 	var routed, others []netip.Addr
 	for _, a := range addrs {
-		if HasRoute(a) {
+		if hasRoute(a) {
 			routed = append(routed, a)
 		} else {
 			others = append(others, a)
@@ -44,8 +44,8 @@ func best(addrs []netip.Addr) []netip.Addr {
 	return append(routed, others...)
 }
 
-// HasRoute reports whether this host can send to an address. It sends nothing.
-func HasRoute(to netip.Addr) bool {
+// hasRoute reports whether this host can send to an address. It sends nothing.
+func hasRoute(to netip.Addr) bool {
 	conn, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(netip.AddrPortFrom(to, 9)))
 	return err == nil && conn.Close() == nil
 }

@@ -22,18 +22,16 @@ const (
 // parts returns the offsets of the pod's TCP header and payload. It returns 0 if p is not TCP in VXLAN, is a fragment or has IP
 // options.
 func parts(p []byte) (tcp, data int) {
-	tcp = outer + ipv4
-	if len(p) < tcp+20 || p[0] != 0x45 || p[9] != unix.IPPROTO_UDP || p[outer-2] != 0x08 || p[outer-1] != 0x00 ||
-		p[outer] != 0x45 || p[outer+9] != unix.IPPROTO_TCP || fragment(p) || fragment(p[outer:]) {
+	if len(p) < outer || p[0] != 0x45 || p[9] != unix.IPPROTO_UDP || p[outer-2] != 0x08 || p[outer-1] != 0x00 || fragment(p) {
 		return 0, 0
 	}
-	if data = tcp + int(p[tcp+12]>>4)*4; data < tcp+20 || data > len(p) {
+	if tcp, data = bareParts(p[outer:]); tcp == 0 {
 		return 0, 0
 	}
-	return tcp, data
+	return outer + tcp, outer + data
 }
 
-// bareParts is parts for TCP outside VXLAN, which hosts send to nodes behind NAT.
+// bareParts is parts for TCP without VXLAN around it, as hosts send it to nodes behind NAT.
 func bareParts(p []byte) (tcp, data int) {
 	if len(p) < ipv4+20 || p[0] != 0x45 || p[9] != unix.IPPROTO_TCP || fragment(p) {
 		return 0, 0
