@@ -80,7 +80,7 @@ func (v View) admitNAT(n Node) Result {
 		return refused("node %s has an endpoint, which needs the overlay wireguard", n.Name)
 	case inside && v.HolderOf(n.Addr.Addr(), n.Name) != "":
 		return refused("%s is the address of node %s", n.Addr.Addr(), v.HolderOf(n.Addr.Addr(), n.Name)).
-			withHint("restore address in the configuration of " + n.Name)
+			withHint("set address in the configuration of " + n.Name + " back to the value that it joined with")
 	}
 	return Result{OK: true}
 }

@@ -122,7 +122,7 @@ func (f *finder) usable(a netip.Addr) bool {
 	return a.IsGlobalUnicast() && !slices.ContainsFunc(f.plan.Inner, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
-// reviewOwn updates this node's candidates. If one is gone, the peers send to where this node no longer is.
+// reviewOwn updates this node's candidates. A new one means that its address has changed, so it looks for direct paths again.
 func (f *finder) reviewOwn(now time.Time) {
 	var own []netip.AddrPort
 	add := func(a netip.AddrPort) {

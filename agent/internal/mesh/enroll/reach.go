@@ -37,7 +37,7 @@ func (e *Enroller) judge(ctx context.Context, who requester, r transport.EnrolRe
 	if len(r.Endpoints) > 0 {
 		return reach{tunnelled: true, endpoints: r.Endpoints}, e.checkEndpoints(ctx, v, r)
 	}
-	// Either way, this node is reached at another address than its own.
+	// This node is behind NAT if it has no public address at all, or if the host reached it through a forwarded port.
 	translated := cidr.Contains(self.Addr.Addr()) || r.Dialled != self.Addr && len(self.Endpoints) > 0
 	if err := checkUnique(v, who, r); err != nil {
 		return reach{}, err

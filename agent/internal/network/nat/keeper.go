@@ -111,7 +111,8 @@ func (k *Keeper) Apply(ctx context.Context) (devices map[string]string, active b
 // Due replaces [tunnel.Tunnels.Due], which Run consumes. It also signals that the peers have changed without a commit.
 func (k *Keeper) Due() <-chan struct{} { return k.due }
 
-// Run applies whatever changes without a commit, until ctx ends. The router applies commits, once the node has a state.
+// Run resolves endpoints and feeds Due until ctx ends. It also sets the tunnels until the node has caught up with the mesh;
+// from then on the router calls Apply.
 func (k *Keeper) Run(ctx context.Context) {
 	var loops sync.WaitGroup
 	defer loops.Wait()
