@@ -93,9 +93,7 @@ func (y *Ready) Waits() bool {
 	if !y.begun {
 		return false
 	}
-	state := []unix.PollFd{{Fd: int32(y.answer)}}
-	_, err := unix.Poll(state, 0)
-	return err == nil && state[0].Revents&unix.POLLERR == 0 // pipe(7): the read end has been closed
+	return !readable(y.answer) // a write end has only one event: that the read end has been closed (pipe(7))
 }
 
 // Start starts the restore once all images are there, and does not wait for it. leaveIPC is as in RestoreOptions.

@@ -126,7 +126,7 @@ func datagramAddresses(frame []byte) (from, to netip.AddrPort, ok bool) {
 func peekAll(fd int, show func(from netip.AddrPort, data []byte)) error {
 	// The error queue counts as unread too, and a peek would clear the socket's pending error.
 	state := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}
-	if _, err := unix.Poll(state, 0); err == nil && state[0].Revents&unix.POLLIN == 0 {
+	if _, err := unix.Poll(state, 0); (err == nil || errors.Is(err, unix.EINTR)) && state[0].Revents&unix.POLLIN == 0 {
 		return nil
 	}
 	before, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_PEEK_OFF)
