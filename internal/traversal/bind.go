@@ -110,9 +110,6 @@ func (b *Bind) sort(packets [][]byte, sizes []int, sources []conn.Endpoint) {
 	defer b.mu.Unlock()
 	now := time.Now()
 	for i, buffer := range packets {
-		if sizes[i] == 0 {
-			continue
-		}
 		payload := b.finder.receive(buffer[:sizes[i]], remoteOf(sources[i]).addr, now)
 		if len(payload) != sizes[i] {
 			sizes[i] = copy(buffer, payload)

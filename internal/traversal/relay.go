@@ -18,8 +18,6 @@ const (
 	registeredFor = time.Minute
 	// maxSources is how many addresses of one member are accepted at once, as for IPv4 and IPv6.
 	maxSources = 4
-	// smallPacket is the longest packet that the rate limit spares: an acknowledgement, a heartbeat or a short request.
-	smallPacket = 512
 )
 
 // A Relay forwards packets between the members of a mesh, and answers their pings. It ignores everybody else.
@@ -33,7 +31,7 @@ type Relay struct {
 	ends    []map[netip.Addr]*member // by address in the mesh; it includes this node
 	byKeys  map[string]*member
 	sources map[netip.AddrPort]*member
-	limit   *rate.Limiter // nil: unlimited
+	limit   *limiter // nil: unlimited
 	status  Status
 }
 
@@ -106,8 +104,8 @@ func (r *Relay) Set(p Plan) {
 	}
 	if p.Rate <= 0 {
 		r.limit = nil
-	} else if r.limit == nil || r.limit.Limit() != rate.Limit(p.Rate) {
-		r.limit = rate.NewLimiter(rate.Limit(p.Rate), int(max(p.Rate/20, 16*maxRelayed)))
+	} else if r.limit == nil || r.limit.total.Limit() != rate.Limit(p.Rate) {
+		r.limit = newLimiter(rate.Limit(p.Rate))
 	}
 }
 
@@ -170,10 +168,10 @@ func (r *Relay) handle(packet []byte, from remote, now time.Time) ([]byte, remot
 	sender.at, sender.heard = from, now
 	switch {
 	case !receiver.Hidden:
-		if r.admit(payload, now) {
+		if r.admit(flow{sender, receiver}, payload, now) {
 			r.throughGateway(sender, receiver, payload)
 		}
-	case receiver.registered(now) && r.admit(payload, now):
+	case receiver.registered(now) && r.admit(flow{sender, receiver}, payload, now):
 		appendHeader(packet[:0], receiver.tag, sender.Addr)
 		return packet, receiver.at
 	}
@@ -184,8 +182,8 @@ func (m *member) registered(now time.Time) bool {
 	return m.at.addr.IsValid() && now.Sub(m.heard) < registeredFor
 }
 
-func (r *Relay) admit(payload []byte, now time.Time) bool {
-	if r.limit != nil && !r.limit.AllowN(now, len(payload)) && len(payload) > smallPacket {
+func (r *Relay) admit(f flow, payload []byte, now time.Time) bool {
+	if r.limit != nil && !r.limit.allow(f, len(payload), now) {
 		r.status.Dropped += uint64(len(payload))
 		return false
 	}
@@ -258,7 +256,7 @@ func (r *Relay) readGateway(m *member, socket *net.UDPConn) {
 		r.mu.Lock()
 		sender, to := m.others[from.Addr()], m.at
 		ok := sender != nil && !sender.Hidden && m.registered(now) &&
-			(from.Port() == sender.Port && isWireGuard(payload) || from.Port() == r.port && isMessage(payload)) && r.admit(payload, now)
+			(from.Port() == sender.Port && isWireGuard(payload) || from.Port() == r.port && isMessage(payload)) && r.admit(flow{sender, m}, payload, now)
 		r.mu.Unlock()
 		if ok {
 			appendHeader(buffer[:0], m.tag, from.Addr())

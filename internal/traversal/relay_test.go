@@ -123,6 +123,31 @@ func TestRateLimitSparesSmallPackets(t *testing.T) {
 	}
 }
 
+func TestRateLimitIsSharedBetweenPairs(t *testing.T) {
+	s := newServed(t)
+	plan := s.plan(s.at)
+	plan.Rate = 1e6
+	s.at.relay.Set(plan)
+	// a always sends ten times the rate, for ten seconds.
+	carry := func(bEvery int) (a, b int) {
+		for i := range 100_000 {
+			s.now = s.now.Add(100 * time.Microsecond)
+			if a += len(s.from(s.a.public, s.wrapped(s.a, s.b, data(1000)))); i%bEvery == 0 {
+				b += len(s.from(s.b.public, s.wrapped(s.b, s.a, data(1000))))
+			}
+		}
+		return a, b
+	}
+	a, b := carry(40)
+	require.InEpsilon(t, 2.5e6, b, 0.01, "a pair below its share loses nothing")
+	require.InEpsilon(t, 7.5e6, a, 0.05, "the other gets the rest")
+	a, b = carry(5)
+	require.InEpsilon(t, 5e6, a, 0.05)
+	require.InEpsilon(t, 5e6, b, 0.05)
+	carry(100_000)
+	require.Len(t, s.at.relay.limit.shares, 1, "an idle pair is forgotten")
+}
+
 // The member behind the gateway stands for a kernel's WireGuard.
 func TestRelayStandsInForAHiddenNode(t *testing.T) {
 	s := newServed(t)

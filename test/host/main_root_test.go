@@ -59,7 +59,8 @@ func runAll(m *testing.M) (code int, err error) {
 		demoName, tourName, joinName, backupName, rotateName, tunnelName, egressName, strictName, rolesName, routedName, bgpName, tracedName, faultsName,
 		benchName, alarmName, lossyName, followName, shotName, shortName, longName, initName, rebootName, emptyName, powerName, absentName, localName,
 		leftName, readerName, updateName, offlineName, aloneName, quotaName, standbyName, sqliteName, exampleName,
-		natPairsName, natTroubleName, natShownName, natBootName, natRefusedName, natJoinName, natFirstName, natRestoreName, firewalldName, vpnName,
+		natPairsName, natTroubleName, natShownName, natBootName, natRefusedName, natJoinName, natFirstName, natRestoreName, natShareName, natLaterName,
+		natDrillName, firewalldName, vpnName,
 	}, meshNames...)
 	before, err := lab.Snapshot(labs...)
 	if err != nil {
@@ -151,6 +152,9 @@ var (
 	natFirstName   = testlab.Name("first")
 	firewalldName  = testlab.Name("fwd")
 	natRestoreName = testlab.Name("natold")
+	natShareName   = testlab.Name("share")
+	natLaterName   = testlab.Name("later")
+	natDrillName   = testlab.Name("natcut")
 	vpnName        = testlab.Name("vpn")
 )
 
