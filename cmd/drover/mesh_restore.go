@@ -19,6 +19,7 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/configs"
 	"github.com/drover-mesh/drover/internal/backup"
+	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/transport"
 )
 
@@ -155,11 +156,9 @@ func (n *meshRestorer) install(ctx context.Context, a *backup.Archive, config co
 		return nil, err
 	}
 	restore := backup.Restore{Archive: a, Key: key, Addr: config.Address.Addr(), Lost: n.lost, Now: time.Now()}
-	if a.View.Network().NodeCIDR.IsValid() {
-		restore.Through = func(identity *transport.Identity, survey func() error) error {
-			n.waiting(fmt.Sprintf("nodes behind NAT need up to %v to find this host", agent.TunnelWait))
-			return agent.WithTunnels(ctx, config, identity, a.View, survey)
-		}
+	restore.Through = func(identity *transport.Identity, v state.View, survey func() error) error {
+		n.waiting(fmt.Sprintf("nodes behind NAT need up to %v to find this host", agent.TunnelWait))
+		return agent.WithTunnels(ctx, config, identity, v, survey)
 	}
 	plan, err := restore.Plan(ctx, files.draft)
 	if err != nil {

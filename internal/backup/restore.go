@@ -27,8 +27,8 @@ type Restore struct {
 	// Lost are the nodes that are removed instead of asked.
 	Lost []string
 	Now  time.Time
-	// Through, if set, runs the survey of the nodes while this host can reach them.
-	Through func(identity *transport.Identity, survey func() error) error
+	// Through runs the survey while this host can reach the nodes of v, a mesh with nodes behind NAT.
+	Through func(identity *transport.Identity, v state.View, survey func() error) error
 }
 
 // enrolment revokes every earlier host of this name. The time is higher than their generations, also those that the backup lacks.
@@ -53,10 +53,15 @@ func (r Restore) Plan(ctx context.Context, scratch string) (*Plan, error) {
 		return nil, err
 	}
 	s := survey{archive: r.Archive, lost: r.Lost, ask: caller{identity, r.Addr}.ask}
-	if r.Through != nil {
-		err = r.Through(identity, func() error { return s.run(ctx) })
-	} else {
+	v := r.Archive.View
+	if !v.Network().NodeCIDR.IsValid() {
 		err = s.run(ctx)
+		if ahead := s.ahead(); len(ahead) > 0 { // the first node behind NAT may have joined after the backup
+			v = s.reports[ahead[len(ahead)-1]].view
+		}
+	}
+	if v.Network().NodeCIDR.IsValid() && ctx.Err() == nil {
+		err = r.Through(identity, v, func() error { return s.run(ctx) })
 	}
 	if err != nil {
 		return nil, err

@@ -4,8 +4,6 @@ package host
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -138,31 +136,4 @@ func (m *mesh) paths(t *testing.T, site string) (all string) {
 		all += fmt.Sprintf("%s %s %s; ", p.Node, p.Direct, p.Kind())
 	}
 	return all
-}
-
-func TestMeshWithNodesBehindNATIsRestored(t *testing.T) {
-	m := bareBehindNAT(t, natRestoreName, lab.Cloud, lab.Home, lab.CGNAT, lab.Cloud)
-	m.do(t, "ams", "mesh", "init", "--overlay", "wireguard", "--endpoint", "ams")
-	m.startNode(t, "ams")
-	m.settle(t, "fra", "ams")
-	file, passphrase := filepath.Join(t.TempDir(), "prod.age"), filepath.Join(t.TempDir(), "passphrase")
-	require.NoError(t, os.WriteFile(passphrase, []byte("only for this test mesh\n"), 0o600))
-	m.do(t, "ams", "mesh", "backup", file, "--passphrase-file", passphrase)
-	m.settle(t, "nyc", "ams")
-	require.NoError(t, m.load(t.Context(), "ams", "redis", images["redis"]))
-	pod := m.run(t, "nyc", workload.Redis)
-	counter, err := workload.NewCounter(t.Context(), m.Dialer("fra"), pod.Address+":6379")
-	require.NoError(t, err)
-	require.NoError(t, counter.Fill(t.Context(), 1<<16))
-
-	require.NoError(t, m.Crash(t.Context(), "ams"))
-	m.forget("ams")
-	for _, site := range []string{"fra", "nyc", "sin"} { // the name leads to the spare host
-		m.inSite(t, site, `hosts=$(sed 's/^10.77.1.1 /10.77.4.1 /; /^fd00:77:1::1 /d' /etc/hosts); echo "$hosts" >/etc/hosts`)
-	}
-	require.Contains(t, m.do(t, "sin", "mesh", "restore", file, "--passphrase-file", passphrase), "pod redis: new")
-	require.NotRegexp(t, `10\.86\.|drover`, m.inSite(t, "sin", "ip address; ip rule; ip route show table all"))
-	m.startNode(t, "sin")
-	counter.Start()
-	m.requireUnharmed(t, counter)
 }

@@ -1,0 +1,66 @@
+//go:build root
+
+package host
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/drover-mesh/drover/test/lab"
+	"github.com/drover-mesh/drover/test/workload"
+)
+
+// restoreAfterJoin backs up a mesh of ams and fra, lets nyc join with a pod, loses ams, and restores it on the host sin.
+func (m *mesh) restoreAfterJoin(t *testing.T, lost func()) {
+	t.Helper()
+	m.startNode(t, "ams")
+	m.settle(t, "fra", "ams")
+	file, passphrase := filepath.Join(t.TempDir(), "prod.age"), filepath.Join(t.TempDir(), "passphrase")
+	require.NoError(t, os.WriteFile(passphrase, []byte("only for this test mesh\n"), 0o600))
+	m.do(t, "ams", "mesh", "backup", file, "--passphrase-file", passphrase)
+	m.settle(t, "nyc", "ams")
+	require.NoError(t, m.load(t.Context(), "ams", "redis", images["redis"]))
+	pod := m.run(t, "nyc", workload.Redis)
+	counter, err := workload.NewCounter(t.Context(), m.Dialer("fra"), pod.Address+":6379")
+	require.NoError(t, err)
+	require.NoError(t, counter.Fill(t.Context(), 1<<16))
+
+	require.NoError(t, m.Crash(t.Context(), "ams"))
+	m.forget("ams")
+	lost()
+	eventually(t, "fra has noticed it", func() error {
+		s, err := m.clients["fra"].GetStatus(t.Context())
+		if err == nil && s.Leader != "" {
+			err = errors.New("it still has a leader")
+		}
+		return err
+	})
+	require.Contains(t, m.do(t, "sin", "mesh", "restore", file, "--passphrase-file", passphrase), "pod redis: new")
+	require.NotRegexp(t, `10\.86\.|drover`, m.inSite(t, "sin", "ip address; ip rule; ip route show table all"))
+	m.startNode(t, "sin")
+	counter.Start()
+	m.requireUnharmed(t, counter)
+}
+
+func TestMeshWithNodesBehindNATIsRestored(t *testing.T) {
+	m := bareBehindNAT(t, natRestoreName, lab.Cloud, lab.Home, lab.CGNAT, lab.Cloud)
+	m.do(t, "ams", "mesh", "init", "--overlay", "wireguard", "--endpoint", "ams")
+	m.restoreAfterJoin(t, func() {
+		for _, site := range []string{"fra", "nyc", "sin"} { // the name leads to the spare host
+			m.inSite(t, site, `hosts=$(sed 's/^10.77.1.1 /10.77.4.1 /; /^fd00:77:1::1 /d' /etc/hosts); echo "$hosts" >/etc/hosts`)
+		}
+	})
+}
+
+func TestBackupFromBeforeTheFirstNATIsRestored(t *testing.T) {
+	m := bareBehindNAT(t, natLaterName, "", "", lab.CGNAT, "")
+	m.do(t, "ams", "mesh", "init", "--overlay", "wireguard")
+	m.restoreAfterJoin(t, func() {
+		m.inSite(t, "nyc", `sed -i '/^joinEndpoints/s/10.77.1.1/10.77.4.1/' /etc/drover/agent.yaml; grep -q 10.77.4.1 /etc/drover/agent.yaml`)
+		m.kill(t, "nyc")
+	})
+}
