@@ -1,6 +1,8 @@
 package state
 
 import (
+	"bytes"
+	"encoding/base64"
 	"fmt"
 	"net/netip"
 	"regexp"
@@ -45,6 +47,34 @@ func (n Node) CheckContact() (reason string) {
 		}
 	}
 	return checkTunnels(n.Tunnels)
+}
+
+// maxGenerationLead allows for the rotations that a mesh forgets when it is restored from a backup.
+const maxGenerationLead = 1 << 16
+
+// CheckTunnelKeys refuses another node's key, because WireGuard has one endpoint for each key. It also refuses a leap in the
+// generation, which all nodes would follow until none is left.
+func (n Node) CheckTunnelKeys(known []Node) error {
+	var latest uint64
+	for _, other := range known {
+		for _, theirs := range other.Tunnels {
+			latest = max(latest, theirs.Generation)
+			if other.Name != n.Name && slices.ContainsFunc(n.Tunnels, theirs.sameKey) {
+				return fmt.Errorf("%s claims the tunnel key of node %s", n.Name, other.Name)
+			}
+		}
+	}
+	if slices.ContainsFunc(n.Tunnels, func(t Tunnel) bool { return t.Generation > latest+maxGenerationLead }) {
+		return fmt.Errorf("the tunnel keys of %s are far ahead of the mesh's generation %d", n.Name, latest)
+	}
+	return nil
+}
+
+// sameKey compares bytes, because base64 has several spellings of one key.
+func (t Tunnel) sameKey(other Tunnel) bool {
+	first, firstErr := base64.StdEncoding.DecodeString(t.Key)
+	second, secondErr := base64.StdEncoding.DecodeString(other.Key)
+	return firstErr == nil && secondErr == nil && bytes.Equal(first, second)
 }
 
 // Hidden reports whether a node is behind a NAT that lets no connection in. nodeCIDR is [Network.NodeCIDR].

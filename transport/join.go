@@ -162,13 +162,11 @@ func (j *joining) ask(ctx context.Context, addr netip.AddrPort) (EnrolAnswer, pr
 	fail := func(err error) (EnrolAnswer, proof, *JoinError) {
 		return EnrolAnswer{}, proof{}, refusal(unavailable, "", "asking %s: %s", addr, err)
 	}
-	socket, err := net.ListenUDP("udp", nil)
+	transport, release, err := ownSocket()
 	if err != nil {
 		return fail(err)
 	}
-	_ = growBuffers(socket) // only a few kilobytes are exchanged
-	transport := &quic.Transport{Conn: socket}
-	defer func() { _ = errors.Join(transport.Close(), socket.Close()) }()
+	defer release()
 	var p proof
 	var doubt *JoinError
 	config := j.Token.tlsConfig(func(got proof, err *JoinError) { p, doubt = got, err })

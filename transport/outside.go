@@ -50,16 +50,25 @@ func (t *Transport) listenOutside() error {
 	return nil
 }
 
-// DialOutside opens a stream to whichever node is at an address, and calls use with it. It has a socket of its own, so it needs no
-// tunnel.
-func (t *Transport) DialOutside(ctx context.Context, addr netip.AddrPort, kind Kind, use func(*Conn) error) error {
+// ownSocket is for one short exchange, from any address of the host.
+func ownSocket() (_ *quic.Transport, release func(), _ error) {
 	socket, err := net.ListenUDP("udp", nil)
 	if err != nil {
-		return err
+		return nil, nil, err
 	}
 	_ = growBuffers(socket) // only a few kilobytes are exchanged
 	own := &quic.Transport{Conn: socket}
-	defer func() { _ = errors.Join(own.Close(), socket.Close()) }()
+	return own, func() { _ = errors.Join(own.Close(), socket.Close()) }, nil
+}
+
+// DialOutside opens a stream to whichever node is at an address, and calls use with it. It has a socket of its own, so it needs no
+// tunnel.
+func (t *Transport) DialOutside(ctx context.Context, addr netip.AddrPort, kind Kind, use func(*Conn) error) error {
+	own, release, err := ownSocket()
+	if err != nil {
+		return err
+	}
+	defer release()
 	conn, err := own.Dial(ctx, net.UDPAddrFromAddrPort(addr), t.identity.Load().tlsConfig("", t), quicConfig(-1))
 	if err != nil {
 		return errors.New(explain(err))

@@ -73,7 +73,11 @@ func (t *Tunnels) setDevice(ctx context.Context, e *end, mtu int) error {
 func (t *Tunnels) ensure(ctx context.Context, e *end) error {
 	name, hidden := e.device(), t.cfg.NAT.Hidden
 	if t.cfg.NAT.RunDir != "" {
-		_, err := traversal.Call(ctx, t.socketOf(e), t.plan(e))
+		var plan *traversal.Plan
+		if hidden {
+			plan = t.plan(e)
+		}
+		_, err := traversal.Call(ctx, t.socketOf(e), plan)
 		if findsPaths := !errors.Is(err, traversal.ErrNotRunning); findsPaths && hidden {
 			return err
 		} else if findsPaths || hidden {

@@ -1,13 +1,10 @@
 package authz
 
 import (
-	"bytes"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"maps"
 	"net/netip"
-	"slices"
 
 	"github.com/drover-mesh/drover/state"
 )
@@ -40,7 +37,7 @@ func mayRegister(v state.View, node string, c state.RegisterNode) error {
 	case known && !maps.Equal(n.Configured, before.Configured):
 		return fmt.Errorf("%s can't change its labels: undo that in its configuration, and use drover node label on a server", node)
 	}
-	return errors.Join(checkOwnAddresses(v, n), checkOwnTunnels(v, n))
+	return errors.Join(checkOwnAddresses(v, n), n.CheckTunnelKeys(v.Nodes()))
 }
 
 // checkOwnAddresses refuses a new address that would draw the traffic of a pod or of another node. An admin releases a node's
@@ -64,30 +61,3 @@ func checkOwnAddresses(v state.View, n state.Node) error {
 	return nil
 }
 
-// checkOwnTunnels refuses another node's key, because WireGuard has one endpoint for each key. It also refuses a leap in the
-// generation, which all nodes would follow until none is left.
-func checkOwnTunnels(v state.View, n state.Node) error {
-	var latest uint64
-	for _, other := range v.Nodes() {
-		for _, theirs := range other.Tunnels {
-			latest = max(latest, theirs.Generation)
-			if other.Name != n.Name && slices.ContainsFunc(n.Tunnels, func(t state.Tunnel) bool { return sameTunnelKey(t, theirs) }) {
-				return fmt.Errorf("%s claims the tunnel key of node %s", n.Name, other.Name)
-			}
-		}
-	}
-	if slices.ContainsFunc(n.Tunnels, func(t state.Tunnel) bool { return t.Generation > latest+maxGenerationLead }) {
-		return fmt.Errorf("the tunnel keys of %s are far ahead of the mesh's generation %d", n.Name, latest)
-	}
-	return nil
-}
-
-// maxGenerationLead allows for the rotations that a mesh forgets when it is restored from a backup.
-const maxGenerationLead = 1 << 16
-
-// sameTunnelKey compares bytes, because base64 has several spellings of one key.
-func sameTunnelKey(a, b state.Tunnel) bool {
-	first, firstErr := base64.StdEncoding.DecodeString(a.Key)
-	second, secondErr := base64.StdEncoding.DecodeString(b.Key)
-	return firstErr == nil && secondErr == nil && bytes.Equal(first, second)
-}

@@ -150,16 +150,14 @@ func (x Exchange) entrances(lost bool) (all []string) {
 
 // askAll fails if nobody has answered.
 func (x Exchange) askAll(ctx context.Context, entrances []string) error {
-	answers := task.AskAll(ctx, entrances, task.Bounds{Timeout: exchangeTimeout}, func(ctx context.Context, entrance string) (string, error) {
-		if err := x.ask(ctx, entrance); err != nil {
-			return entrance + ": " + err.Error(), nil
+	var problems []string
+	for _, a := range task.TellAll(ctx, entrances, task.Bounds{Timeout: exchangeTimeout}, x.ask) {
+		if a.Err == nil {
+			return nil
 		}
-		return "", nil
-	})
-	if problems := answers.Values(); !slices.Contains(problems, "") {
-		return errors.New(strings.Join(problems, "; "))
+		problems = append(problems, a.Node+": "+a.Err.Error())
 	}
-	return nil
+	return errors.New(strings.Join(problems, "; "))
 }
 
 func (x Exchange) ask(ctx context.Context, entrance string) error {

@@ -54,7 +54,7 @@ func (n *names) lookup(hosts []string) []netip.Addr {
 // run calls changed whenever an answer differs, until ctx ends.
 func (n *names) run(ctx context.Context, failed task.Logger, changed func()) {
 	task.Loop{Wake: task.On(n.wanted.Watch(ctx)), Every: resolveEvery, Failed: failed}.Run(ctx, func(ctx context.Context) error {
-		answers := task.AskAll(ctx, n.inUse(), task.Bounds{Timeout: resolveTimeout}, func(ctx context.Context, key string) (struct{}, error) {
+		answers := task.TellAll(ctx, n.inUse(), task.Bounds{Timeout: resolveTimeout}, func(ctx context.Context, key string) error {
 			addrs, err := endpoint.Resolve(ctx, strings.Fields(key)...)
 			n.mu.Lock()
 			defer n.mu.Unlock()
@@ -62,7 +62,7 @@ func (n *names) run(ctx context.Context, failed task.Logger, changed func()) {
 				n.known[key] = resolved{addrs, r.asked}
 				changed()
 			}
-			return struct{}{}, err
+			return err
 		})
 		if silent := answers.Silent(); len(silent) > 0 {
 			return errors.New("no address for " + strings.Join(silent, ", "))

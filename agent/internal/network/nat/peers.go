@@ -5,8 +5,6 @@ import (
 	"net/netip"
 	"slices"
 
-	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
-
 	"github.com/drover-mesh/drover/agent/tunnel"
 	"github.com/drover-mesh/drover/internal/traversal"
 	"github.com/drover-mesh/drover/state"
@@ -60,11 +58,4 @@ func (l list) relays() (names []string) {
 		}
 	}
 	return names
-}
-
-// sameKey compares bytes, because base64 has several spellings of one key.
-func sameKey(a, b state.Tunnel) bool {
-	first, firstErr := wgtypes.ParseKey(a.Key)
-	second, secondErr := wgtypes.ParseKey(b.Key)
-	return firstErr == nil && secondErr == nil && first == second
 }

@@ -21,8 +21,6 @@ const (
 	maxRosterFile = 16 << 20
 	// toldFor is how long a contact from outside the log counts. A node that still needs it repeats it sooner.
 	toldFor = 10 * time.Minute
-	// maxGenerationLead allows for the rotations that a mesh forgets when it is restored from a backup.
-	maxGenerationLead = 1 << 16
 )
 
 // A list is the nodes that this one has tunnels to, each as its [state.Node.Contact], sorted by name. It is also the saved form.
@@ -71,7 +69,8 @@ func (r *roster) list(v state.View, current bool, now time.Time) list {
 	nodes, cidr := map[string]state.Node{}, cmp.Or(v.Network().NodeCIDR, r.cidr)
 	if current {
 		for _, n := range v.Nodes() {
-			if before, _ := r.saved.find(n.Name); v.FeatureLevel() < state.LevelNAT { // a new mesh can't record them yet
+			if v.FeatureLevel() < state.LevelNAT { // a new mesh can't record them yet
+				before, _ := r.saved.find(n.Name)
 				n.Endpoints = before.Endpoints
 			}
 			nodes[n.Name] = n.Contact()
@@ -119,18 +118,12 @@ func (r *roster) tell(n state.Node, known []state.Node, v state.View, now time.T
 	if reason := n.CheckContact(); reason != "" {
 		return fmt.Errorf("node %s: %s", n.Name, reason)
 	}
-	addr, newest := n.Addr.Addr(), uint64(0)
+	addr := n.Addr.Addr()
 	if !addr.Is4() || v.PodCIDR().Contains(addr) {
 		return fmt.Errorf("node %s can't have the address %s", n.Name, addr)
 	}
 	holder := v.HolderOf(addr, n.Name)
 	for _, other := range known {
-		for _, theirs := range other.Tunnels {
-			newest = max(newest, theirs.Generation)
-			if other.Name != n.Name && slices.ContainsFunc(n.Tunnels, func(t state.Tunnel) bool { return sameKey(t, theirs) }) {
-				return fmt.Errorf("node %s claims the tunnel key of node %s", n.Name, other.Name)
-			}
-		}
 		if other.Name != n.Name && other.Addr.Addr() == addr {
 			holder = other.Name
 		}
@@ -138,8 +131,8 @@ func (r *roster) tell(n state.Node, known []state.Node, v state.View, now time.T
 	if holder != "" {
 		return fmt.Errorf("%s is the address of node %s", addr, holder)
 	}
-	if slices.ContainsFunc(n.Tunnels, func(t state.Tunnel) bool { return t.Generation > newest+maxGenerationLead }) {
-		return fmt.Errorf("the tunnel keys of node %s are far ahead of the mesh's generation %d", n.Name, newest)
+	if err := n.CheckTunnelKeys(known); err != nil {
+		return err
 	}
 	r.told[n.Name] = told{n.Contact(), now}
 	return nil

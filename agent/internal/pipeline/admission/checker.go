@@ -80,8 +80,10 @@ func (ck *Checker) Check(ctx context.Context, p migrate.Plan, f migrate.Facts) (
 	}
 	if !route.HasIPv6() {
 		out.withoutIPv6(p.Pod.Addrs(), f)
-	} else if err := ck.CheckIPv6(); err != nil && slices.ContainsFunc(p.Pod.Addrs(), netip.Addr.Is6) {
-		out.refuse("see docs/network/network.md#mtu", "the pod has an IPv6 address, but %v", err)
+	} else if slices.ContainsFunc(p.Pod.Addrs(), netip.Addr.Is6) {
+		if err := ck.CheckIPv6(); err != nil {
+			out.refuse("see docs/network/network.md#mtu", "the pod has an IPv6 address, but %v", err)
+		}
 	}
 	if err := out.addresses(p.Pod.Addrs()); err != nil {
 		return out.offer, err
