@@ -135,6 +135,9 @@ func TestViews(t *testing.T) {
 			inspect(t, b, page.name)
 		}
 
+		b.Go("#/topology")
+		b.AwaitText("td", "relayed by new-york-1: the NAT of frankfurt-1 changes ports")
+
 		b.Go("#/pods/search-6")
 		b.AwaitText(".heading", "CrashLoopBackOff")
 		b.AwaitText("td", "OOMKilled (137)")

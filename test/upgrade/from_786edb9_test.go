@@ -26,7 +26,7 @@ const archive = "/run/saved.tar.zst"
 // while a client counts in a Redis over one TCP connection. At the end the mesh's feature level is raised.
 func TestUpgradeFrom786edb9(t *testing.T) {
 	old, current := build(t, "786edb9")
-	m := newMesh(t, 5, current)
+	m := newMesh(t, 5, current, nil)
 
 	m.step("the release makes the mesh, two pods and a checkpoint")
 	m.add("ams", old, "mesh", "init", "prod")

@@ -21,7 +21,7 @@ import (
 // by one, while a client counts in a Redis through its Service, over one TCP connection.
 func TestUpgradeFromB805b1c0(t *testing.T) {
 	old, current := build(t, "b805b1c0")
-	m := newMesh(t, 5, current)
+	m := newMesh(t, 5, current, nil)
 
 	m.step("the release makes a strict mesh with workloads, a standby and a user")
 	m.add("ams", old, "mesh", "init", "prod", "--trust", "strict")

@@ -63,13 +63,13 @@ type mesh struct {
 }
 
 // newMesh starts a lab of empty hosts. When the test ends, nothing of the lab may be left.
-func newMesh(t *testing.T, sites int, tool binary) *mesh {
+func newMesh(t *testing.T, sites int, tool binary, hosts map[string]lab.Host) *mesh {
 	t.Helper()
 	labName := testlab.Name("upgrade")
 	before, err := lab.Snapshot(labName)
 	require.NoError(t, err)
 	l, err := lab.Up(t.Context(), lab.Options{
-		Name: labName, Sites: sites, Bare: true, Executable: tool.path, Conditions: wan.Conditions{Rate: 1e9, Delay: 2 * time.Millisecond},
+		Name: labName, Sites: sites, Hosts: hosts, Bare: true, Executable: tool.path, Conditions: wan.Conditions{Rate: 1e9, Delay: 2 * time.Millisecond},
 		AgentCommand: []string{installed, "agent", "--config", "/etc/drover/agent.yaml"},
 	}, func(string) {})
 	require.NoError(t, err)
