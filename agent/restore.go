@@ -30,7 +30,7 @@ func WithTunnels(ctx context.Context, c configs.Config, identity *transport.Iden
 	c.RunDir, c.NodeCIDR = c.StateDir, v.Network().NodeCIDR
 	log, later := slog.New(slog.DiscardHandler), context.WithoutCancel(ctx)
 	defer func() {
-		err = errors.Join(err, tunnel.StopRelay(later, c.RunDir), tunnel.Sweep(), route.Sweep(later, route.Config{}), os.RemoveAll(c.StateDir))
+		err = errors.Join(err, tunnel.StopTraversal(later, c.RunDir), tunnel.Sweep(), route.Sweep(later, route.Config{}), os.RemoveAll(c.StateDir))
 	}()
 	devices, err := routing.Open(ctx, c, nil, log)
 	if err != nil {

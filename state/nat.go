@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/base64"
 	"fmt"
+	"net"
 	"net/netip"
 	"regexp"
 	"slices"
@@ -22,9 +23,12 @@ var dnsName = regexp.MustCompile(`^([a-zA-Z0-9]([-a-zA-Z0-9]{0,61}[a-zA-Z0-9])?\
 // CheckEndpoint returns an error unless host is a unicast IP address or a DNS name.
 func CheckEndpoint(host string) error {
 	addr, err := netip.ParseAddr(host)
+	_, port, _ := net.SplitHostPort(host)
 	switch {
+	case port != "":
+		return fmt.Errorf("%.60q must have no port: leave it out", host)
 	case err != nil && (len(host) > 253 || !dnsName.MatchString(host)):
-		return fmt.Errorf("%.60q is neither an IP address nor a DNS name, and must have no port", host)
+		return fmt.Errorf("%.60q is neither an IP address nor a DNS name", host)
 	case err == nil && (!addr.IsGlobalUnicast() || addr.Zone() != "" || addr.Is4In6()):
 		return fmt.Errorf("other hosts can't reach %.60s", host)
 	}

@@ -81,6 +81,9 @@ func (c SetNetwork) apply(m *Machine) Result {
 	if reason := n.refusal(); reason != "" {
 		return refused("%s", reason)
 	}
+	if was := m.t.network.NodeCIDR; was != n.NodeCIDR && m.View().holderIn(was, "") != "" {
+		return refused("%s", m.View().checkNodeCIDRChange(n)).withHint("first remove the nodes with an address in it")
+	}
 	if reason := cmp.Or(m.View().checkOverlaps(n), m.View().checkNodeCIDRChange(n)); reason != "" {
 		return refused("%s", reason).withHint("choose a range that nothing else uses")
 	}

@@ -12,9 +12,11 @@ import (
 )
 
 // A joining host listens where its agent will, and the admitting node sends it datagrams from a new port. So they arrive only if
-// the host can be reached without having sent first. The reply is a hash of the datagram, which no other service gives.
+// the host can be reached without having sent first. The reply is half a hash of the datagram, which no other service gives, and then
+// the address that it came from.
 const (
 	nonceSize = sha256.Size // a reply is no longer than its cause
+	proofSize = nonceSize - net.IPv6len
 	// dialBackTimeout is how long a joining host has to reply.
 	dialBackTimeout = 3 * time.Second
 	dialBackEvery   = 200 * time.Millisecond
@@ -40,6 +42,7 @@ func answerDialBacks(addr netip.AddrPort) (nonce []byte, stop func()) {
 				return
 			}
 			if bytes.Equal(buffer[:n], nonce) {
+				*(*[net.IPv6len]byte)(reply[proofSize:]) = from.Addr().As16()
 				_, _ = socket.WriteToUDPAddrPort(reply[:], from) // like a loss on the way
 			}
 		}
@@ -50,14 +53,15 @@ func answerDialBacks(addr netip.AddrPort) (nonce []byte, stop func()) {
 	}
 }
 
-// DialBack returns nil if the host that sent the request replies at one of the addresses. from is the source address, if valid.
-func (r EnrolRequest) DialBack(ctx context.Context, from netip.Addr, to []netip.AddrPort) error {
+// DialBack fails unless the host that sent the request replies at one of the addresses. from is the source address, if valid, and seen is
+// what the host has got in its place.
+func (r EnrolRequest) DialBack(ctx context.Context, from netip.Addr, to []netip.AddrPort) (seen netip.Addr, _ error) {
 	if len(r.Nonce) != nonceSize {
-		return errors.New("the request has no nonce")
+		return seen, errors.New("the request has no nonce")
 	}
 	socket, err := net.ListenUDP("udp", &net.UDPAddr{IP: from.AsSlice()})
 	if err != nil {
-		return err
+		return seen, err
 	}
 	defer socket.Close()
 	want, buffer := sha256.Sum256(r.Nonce), make([]byte, nonceSize+1)
@@ -69,13 +73,13 @@ func (r EnrolRequest) DialBack(ctx context.Context, from netip.Addr, to []netip.
 			sent = sent || err == nil
 		}
 		if !sent {
-			return ErrNoRoute
+			return seen, ErrNoRoute
 		}
 		for n, err := 0, error(nil); err == nil; n, err = socket.Read(buffer) {
-			if bytes.Equal(buffer[:n], want[:]) {
-				return nil
+			if n == nonceSize && bytes.HasPrefix(buffer, want[:proofSize]) {
+				return netip.AddrFrom16([net.IPv6len]byte(buffer[proofSize:])).Unmap(), nil
 			}
 		}
 	}
-	return ErrUnreachable
+	return seen, ErrUnreachable
 }

@@ -28,7 +28,7 @@ func checkPodNetwork(_ context.Context, host Host, cfg Config) []Finding {
 			err = fmt.Errorf("the host has %s in %s", used, nodes)
 		}
 		findings = append(findings, findingFor("node network", "the host sends everything for these addresses into the tunnels", nodes.String(), err, Fail,
-			"renumber that network # or, before any node behind NAT has joined: drover mesh network --node-cidr CIDR"))
+			"renumber that network # or pass another --node-cidr to drover mesh init; or to drover mesh network, before any node behind NAT has joined"))
 	}
 	return findings
 }

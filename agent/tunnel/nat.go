@@ -33,11 +33,16 @@ func (c Config) relayPort() uint16 {
 	return c.Port + slots
 }
 
+// RelayPort returns the UDP port of the mesh's relays.
+func (t *Tunnels) RelayPort() uint16 { return t.cfg.relayPort() }
+
 func relaySocket(runDir string) string { return filepath.Join(runDir, "relay.sock") }
 
-func (t *Tunnels) socketOf(e *end) string {
-	return filepath.Join(t.cfg.NAT.RunDir, fmt.Sprintf("wg%d.sock", e.slot))
+func hiddenSocket(runDir string, slot int) string {
+	return filepath.Join(runDir, fmt.Sprintf("wg%d.sock", slot))
 }
+
+func (t *Tunnels) socketOf(e *end) string { return hiddenSocket(t.cfg.NAT.RunDir, e.slot) }
 
 // plan describes the peers of some ends.
 func (t *Tunnels) plan(ends ...*end) *traversal.Plan {
@@ -111,9 +116,13 @@ func (t *Tunnels) Working(node string) bool {
 	})
 }
 
-// StopRelay ends the relay of a host that has no agent.
-func StopRelay(ctx context.Context, runDir string) error {
-	return traversal.Stop(ctx, relaySocket(runDir))
+// StopTraversal ends the relay, or a hidden node's tunnels, on a host that has no agent.
+func StopTraversal(ctx context.Context, runDir string) error {
+	err := traversal.Stop(ctx, relaySocket(runDir))
+	for slot := range slots {
+		err = errors.Join(err, traversal.Stop(ctx, hiddenSocket(runDir, slot)))
+	}
+	return err
 }
 
 // RunRelay is the main function of a relay. It prints one line to standard output when it is ready, and returns when it is told to.

@@ -84,7 +84,10 @@ func RunHidden(name, control string) error {
 	return run(name, bind, func(made *device.Device) {
 		d = made
 		d.DisableSomeRoamingForBrokenMobileSemantics() // endpoints only name the peers
-		go traversal.Serve(listener, bind)
+		go func() {
+			traversal.Serve(listener, bind)
+			d.Close()
+		}()
 	})
 }
 

@@ -61,6 +61,8 @@ func (realMachine) AddressTo(to netip.Addr) (netip.Addr, error) {
 	return local.AddrPort().Addr().Unmap(), nil
 }
 
+var errNoIPv4 = errors.New("it has no IPv4 address")
+
 // onlyAddress returns the host's IPv4 address if it has exactly one. It is used when there is no default route.
 func onlyAddress() (netip.Addr, error) {
 	all, err := net.InterfaceAddrs()
@@ -73,7 +75,9 @@ func onlyAddress() (netip.Addr, error) {
 			found = append(found, p.Addr())
 		}
 	}
-	if len(found) != 1 {
+	if len(found) == 0 {
+		return netip.Addr{}, errNoIPv4
+	} else if len(found) > 1 {
 		return netip.Addr{}, fmt.Errorf("it has no default route, and %d addresses: %v", len(found), found)
 	}
 	return found[0], nil

@@ -11,6 +11,7 @@ import (
 	"net/netip"
 	"os"
 	"os/signal"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -125,6 +126,10 @@ func (c *cli) join(ctx context.Context, n *joiningNode, token transport.Token, h
 	if err != nil {
 		return err
 	}
+	name, _, _ := net.SplitHostPort(host) // resolve has done that too
+	if s := &admission.Settings; s.NodeCIDR.IsValid() && state.CheckEndpoint(name) == nil && !slices.Contains(s.JoinEndpoints, host) {
+		s.JoinEndpoints = append(s.JoinEndpoints, host) // it has worked, and the others may be wrong
+	}
 	config, err = n.saveAdmission(ctx, c.machine, p, config, admission, what)
 	if err != nil {
 		return err
@@ -215,7 +220,13 @@ func (c *cli) requestAdmission(ctx context.Context, p nodeFiles, config transpor
 		return nil, meshError(what, err)
 	}
 	if !c.structured() {
-		config.Waiting = func(why string) { fmt.Fprintln(c.err, "waiting: "+why) }
+		last := ""
+		config.Waiting = func(why string) {
+			if why != last {
+				fmt.Fprintln(c.err, "waiting: "+why)
+			}
+			last = why
+		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

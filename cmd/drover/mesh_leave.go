@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/agent/tunnel"
 	"github.com/drover-mesh/drover/configs"
 	"github.com/drover-mesh/drover/durable"
 	"github.com/drover-mesh/drover/internal/backup"
@@ -90,10 +91,16 @@ func leave(ctx context.Context, file, socket string, force bool) (leaveResult, e
 			return leaveResult{}, meshError(what, err)
 		}
 	}
+	tunnelPeers := filepath.Join(c.StateDir, "tunnels", "peers.json")
+	if _, err := os.Lstat(tunnelPeers); err == nil && len(result.Pods) == 0 { // they would go on calling the old mesh
+		if err := tunnel.StopTraversal(ctx, c.RunDir); err != nil {
+			return leaveResult{}, meshError(what, err)
+		}
+	}
 	drafts, _ := filepath.Glob(filepath.Join(filepath.Dir(file), ".joining-*")) // the pattern is valid
 	for _, path := range append(drafts, file, c.Identity, nodeFilesOf(file, c).quorumDir(), filepath.Join(c.StateDir, "moves"),
 		filepath.Join(c.StateDir, "peers.json"), filepath.Join(c.StateDir, "keyservers.json"), filepath.Join(c.StateDir, "revoked.json"),
-		filepath.Join(c.StateDir, backup.LastStateFile), filepath.Join(c.StateDir, "offline")) {
+		filepath.Join(c.StateDir, backup.LastStateFile), filepath.Join(c.StateDir, "offline"), tunnelPeers) {
 		if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
 			continue
 		}

@@ -86,7 +86,11 @@ func (n *joiningNode) describe(m machine, what string, towards netip.Addr) (conf
 	if n.needsAddress = n.address == "" && (len(n.public) > 0 || towards.Is6()); n.needsAddress {
 		c.Address = netip.AddrPortFrom(noAddress, defaultPort)
 	} else if c.Address, err = n.peerAddress(m, towards); err != nil {
-		return c, api.Errorf(api.InvalidArgument, what, "%w", err).WithCure("set the address that other nodes connect to, such as --address 192.0.2.10:7400")
+		fix := "set the address that other nodes connect to, such as --address 192.0.2.10:7400"
+		if errors.Is(err, errNoIPv4) {
+			fix = "on an IPv6-only site, join at the IPv6 endpoint of a server; see docs/network/nat.md"
+		}
+		return c, api.Errorf(api.InvalidArgument, what, "%w", err).WithCure(fix)
 	}
 	if n.config, err = filepath.Abs(n.config); err != nil {
 		return c, api.Errorf(api.FailedPrecondition, what, "%w", err)
@@ -196,7 +200,7 @@ func awaitMesh(ctx context.Context, c configs.Config) (alive int, err error) {
 		status, err = client.GetStatus(ctx)
 		switch {
 		case err == nil && status.Leader == "":
-			err = errors.New("the agent sees no leader")
+			err = errors.New(strings.Join(append([]string{"the agent sees no leader"}, status.Problems...), "\n  "))
 		case err == nil:
 			var known bool
 			if known, err = registered(ctx, client, c.Node); known {

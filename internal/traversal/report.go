@@ -28,14 +28,17 @@ func (f *finder) whyRelayed(p *peer) string {
 	sameVersion := slices.ContainsFunc(p.candidates, func(c netip.AddrPort) bool {
 		return slices.ContainsFunc(f.own, func(a netip.AddrPort) bool { return a.Addr().Is4() == c.Addr().Is4() })
 	})
+	ours, theirs := len(f.own) > 0 && f.own[0].Port() != f.port, len(p.candidates) > 0 && p.candidates[0].Port() != p.Port
 	switch {
 	case len(p.candidates) > 0 && !sameVersion:
 		return "they have no IP version in common"
 	case !p.Hidden:
 		return p.Node + " does not answer at its own address"
-	case len(f.own) > 0 && f.own[0].Port() != f.port:
+	case ours && theirs:
+		return "both NATs change ports"
+	case ours:
 		return "the NAT of " + f.plan.Node + " changes ports"
-	case len(p.candidates) > 0 && p.candidates[0].Port() != p.Port:
+	case theirs:
 		return "the NAT of " + p.Node + " changes ports"
 	}
 	return "their routers let no direct packet through"

@@ -60,7 +60,7 @@ func runAll(m *testing.M) (code int, err error) {
 		benchName, alarmName, lossyName, followName, shotName, shortName, longName, initName, rebootName, emptyName, powerName, absentName, localName,
 		leftName, readerName, updateName, offlineName, aloneName, quotaName, standbyName, sqliteName, exampleName,
 		natPairsName, natTroubleName, natShownName, natBootName, natRefusedName, natJoinName, natFirstName, natRestoreName, natShareName, natLaterName,
-		natDrillName, firewalldName, vpnName,
+		natDrillName, natNarrowName, natSilentName, firewalldName, vpnName,
 	}, meshNames...)
 	before, err := lab.Snapshot(labs...)
 	if err != nil {
@@ -155,6 +155,8 @@ var (
 	natShareName   = testlab.Name("share")
 	natLaterName   = testlab.Name("later")
 	natDrillName   = testlab.Name("natcut")
+	natNarrowName  = testlab.Name("narrow")
+	natSilentName  = testlab.Name("silent")
 	vpnName        = testlab.Name("vpn")
 )
 

@@ -181,3 +181,14 @@ func TestMeshBehindNATReturnsWithoutAQuorum(t *testing.T) {
 	require.NoError(t, err)
 	m.requireUnharmed(t, counter)
 }
+
+// The tunnels' packets are larger than that, so the routers cut them into fragments.
+func TestMeshBehindNATWorksAtAnMTUOf1280(t *testing.T) {
+	link := normal
+	link.MTU = 1280
+	m := ownLab(t, lab.Options{Name: natNarrowName, Overlay: state.WireGuard, Conditions: link, Hosts: routers(lab.Cloud, lab.Home, lab.CGNAT)})
+	counter := m.publicRedis(t, "fra", workload.Redis, 1<<20)
+	_, err := m.migrate(t.Context(), t, "ams", "redis", "nyc")
+	require.NoError(t, err)
+	m.requireUnharmed(t, counter)
+}

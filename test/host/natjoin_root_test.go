@@ -4,6 +4,7 @@ package host
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -97,7 +98,6 @@ func TestHostsJoinFromBehindNAT(t *testing.T) {
 	})
 	m.do(t, "ams", "status")
 	m.server = ""
-	m.inSite(t, "nyc", "chmod 700 /var/lib/drover")
 	m.do(t, "nyc", "agent", "reset", "--force")
 	require.NotRegexp(t, `10\.86\.|drover`, m.inSite(t, "nyc", "ip address; ip rule; ip route show table all"))
 }
@@ -136,4 +136,38 @@ func (m *mesh) paths(t *testing.T, site string) (all string) {
 		all += fmt.Sprintf("%s %s %s; ", p.Node, p.Direct, p.Kind())
 	}
 	return all
+}
+
+func TestMistakesAtAServerBehindNATAreNamed(t *testing.T) {
+	m := bareBehindNAT(t, natSilentName, lab.Cloud, lab.Home, "", lab.IPv6Only)
+	joinAt := func(address string) []string {
+		token := regexp.MustCompile(`drover1-\S+`).FindString(m.do(t, "ams", "mesh", "token", "create"))
+		return []string{"mesh", "join", token + "@" + address}
+	}
+	m.do(t, "ams", "mesh", "init", "--overlay", "wireguard")
+	m.startNode(t, "ams")
+	m.refused(t, "create the mesh again, with --overlay wireguard --endpoint 10.77.1.1", "fra", joinAt("10.77.1.1")...)
+	m.refused(t, "node ams is behind NAT, and does not know its public address", "nyc", joinAt("10.77.1.1")...)
+	m.refused(t, "the endpoint 10.77.1.1 leads to node ams", "nyc", append(joinAt("10.77.1.1"), "--endpoint", "10.77.1.1")...)
+	_, stderr, _ := m.drover(t, "sin", joinAt("10.77.1.1")...)
+	require.Contains(t, stderr, "join at the IPv6 endpoint of a server")
+
+	require.NoError(t, m.StopAgent(t.Context(), "ams"))
+	m.forget("ams")
+	m.do(t, "ams", "agent", "reset", "--force")
+	m.do(t, "ams", "mesh", "leave")
+	m.do(t, "ams", "mesh", "init", "--overlay", "wireguard", "--endpoint", "10.77.3.1") // that is nyc
+	m.startNode(t, "ams")
+	m.do(t, "fra", joinAt("10.77.1.1")...)
+	require.NoError(t, m.StartAgent(t.Context(), "fra"))
+	m.awaitOutput(t, "fra", "no tunnel works, to node ams at 10.77.3.1: check that node's public address, and open UDP 51820 to 51822 there", "status")
+
+	m.inSite(t, "ams", "sed -i s/10.77.3.1/10.77.1.1/ /etc/drover/agent.yaml")
+	m.kill(t, "ams")
+	m.startNode(t, "fra")
+	require.NotContains(t, m.do(t, "fra", "status"), "no tunnel works")
+
+	require.NoError(t, m.StopAgent(t.Context(), "fra"))
+	require.Contains(t, m.do(t, "fra", "mesh", "leave"), "tunnels/peers.json")
+	require.NotContains(t, m.inSite(t, "fra", "ip link"), "drover-wg")
 }

@@ -4,6 +4,7 @@ package host
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"net"
 	"os"
@@ -79,7 +80,7 @@ func twoSites(t *testing.T, o lab.Options) *mesh {
 func ownLab(t *testing.T, o lab.Options) *mesh {
 	t.Helper()
 	t.Parallel()
-	o.Executable, o.Conditions, o.PodCIDR6 = executable, normal, podCIDR6
+	o.Executable, o.Conditions, o.PodCIDR6 = executable, cmp.Or(o.Conditions, normal), podCIDR6
 	l, err := lab.Up(t.Context(), o, func(string) {})
 	require.NoError(t, err)
 	m := &mesh{Lab: l}

@@ -44,7 +44,11 @@ func (l *Lab) configure() error {
 			subs = append(subs, "etc/"+drillDir)
 		}
 		for _, sub := range subs {
-			if err := os.MkdirAll(l.sitePath(s.Name, sub), 0o755); err != nil {
+			mode := os.FileMode(0o755)
+			if sub == "lib" { // drover agent reset refuses a state directory that others can read
+				mode = 0o700
+			}
+			if err := errors.Join(os.MkdirAll(l.sitePath(s.Name, sub), 0o755), os.Chmod(l.sitePath(s.Name, sub), mode)); err != nil {
 				return fmt.Errorf("creating the directories of site %s: %w", s.Name, err)
 			}
 		}

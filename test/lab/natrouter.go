@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -101,8 +102,9 @@ func natRules(kind string) string {
 }`, in, out, input, forward)
 }
 
-// open makes the router of a site, and returns its end of the WAN. It also leads the network pods there, if that is valid.
-func (all natRouters) open(s Site, pods netip.Prefix) (wan.Site, error) {
+// open makes the router of a site, and returns its end of the WAN. It also leads the network pods there, if that is valid. A router
+// knows the MTU of its link, which is 0 for the usual one.
+func (all natRouters) open(s Site, pods netip.Prefix, mtu int) (wan.Site, error) {
 	r := &natRouter{ns: netns.None(), public: s.Address}
 	err := inNamespace(&r.ns, func() error {
 		errs := []error{
@@ -125,7 +127,8 @@ func (all natRouters) open(s Site, pods netip.Prefix) (wan.Site, error) {
 	}
 	if err == nil {
 		site.Device, err = wan.OpenDevice(wan.Device{
-			NetNS: fmt.Sprint("/proc/self/fd/", int(r.ns)), Name: wanDevice, MTU: wanMTU, Addresses: []netip.Prefix{netip.PrefixFrom(s.Address, 32)}, Routes: wanRoutes(),
+			NetNS: fmt.Sprint("/proc/self/fd/", int(r.ns)), Name: wanDevice, MTU: max(1280, min(cmp.Or(mtu, wanMTU), wanMTU)),
+			Addresses: []netip.Prefix{netip.PrefixFrom(s.Address, 32)}, Routes: wanRoutes(),
 		})
 	}
 	if err != nil {

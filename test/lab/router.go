@@ -47,9 +47,9 @@ func RunRouter(ctx context.Context, dir string, log *slog.Logger) error {
 		if s.NAT == "" {
 			site, err = l.connect(s, i == 0)
 		} else if i == 0 && s.NAT == Cloud {
-			site, err = routers.open(s, l.plan.PodCIDR)
+			site, err = routers.open(s, l.plan.PodCIDR, l.plan.Conditions.MTU)
 		} else if slices.Contains(NATKinds(), s.NAT) {
-			site, err = routers.open(s, netip.Prefix{})
+			site, err = routers.open(s, netip.Prefix{}, l.plan.Conditions.MTU)
 		}
 		if err != nil {
 			for _, opened := range sites {

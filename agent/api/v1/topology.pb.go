@@ -264,7 +264,7 @@ func (x *NodeLink) GetPath() *NodePath {
 // NodePath is how a node behind NAT reaches another.
 type NodePath struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// "direct", "relayed" or "down".
+	// "direct", "relayed", "down" or "unknown".
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	// The node that relays, and why one is needed.
 	Relay         string `protobuf:"bytes,2,opt,name=relay,proto3" json:"relay,omitempty"`

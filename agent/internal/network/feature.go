@@ -53,6 +53,7 @@ func New(env feature.Env, host Host, m mesh.Feature) (f Feature, err error) {
 	if d := host.Devices; d.Tunnels != nil {
 		hooks.NAT = nat.New(nat.Config{Agent: env.Config, Router: d.Router, Tunnels: d.Tunnels, View: m.Quorum.View, CaughtUp: m.Reader.CaughtUp(), Log: env.LogFor("tunnel")})
 		exchange := nat.Exchange{Keeper: hooks.NAT, Transport: m.Transport, Trusts: m.Trust.Trusts, Detached: func() bool { return m.Quorum.Lag() == quorum.Detached }}
+		s.problems = append(s.problems, exchange.Problem)
 		f.AtStart.Run(hooks.NAT.Run, exchange.Serve, exchange.Run)
 	}
 	f.Router = routing.NewRouter(host.Devices, hooks)

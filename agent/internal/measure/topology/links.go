@@ -42,6 +42,7 @@ type links struct {
 type end struct {
 	site    string
 	trusted bool
+	hidden  bool
 	answer  *droverv1.NodeMeasurements
 }
 
@@ -49,7 +50,7 @@ func newLinks(v state.View, unready cluster.Readiness, trusts func(string) bool,
 	l := links{live: map[string]end{}, gossip: gossip, siteRates: map[[2]string]float64{}}
 	for _, n := range v.Nodes() {
 		if unready(n.Name) == "" {
-			l.live[n.Name] = end{n.Site, trusts(n.Name), answers[n.Name]}
+			l.live[n.Name] = end{n.Site, trusts(n.Name), n.Hidden(v.Network().NodeCIDR), answers[n.Name]}
 		}
 	}
 	for _, from := range l.live {
@@ -108,6 +109,9 @@ func (l links) path(a, b string) (worse *droverv1.NodePath) {
 		if i := slices.Index(kinds, p.GetKind()); i > rank && len(p.GetRelay())+len(p.GetReason()) <= maxReason {
 			worse, rank = p, i
 		}
+	}
+	if worse == nil && (l.live[a].hidden || l.live[b].hidden) {
+		return &droverv1.NodePath{Kind: "unknown"}
 	}
 	return worse
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -39,11 +40,18 @@ func (e *Enroller) judge(ctx context.Context, who requester, r transport.EnrolRe
 	}
 	// This node is behind NAT if it has no public address at all, or if the host reached it through a forwarded port.
 	translated := cidr.Contains(self.Addr.Addr()) || r.Dialled != self.Addr && len(self.Endpoints) > 0
+	unaware := !translated && r.Dialled != self.Addr // the host has come through a forwarded port, or a load balancer
+	if r.Dialled != self.Addr && r.Address.Addr() == self.Addr.Addr() {
+		return reach{}, refuse("give this host another address; or create the mesh again, with --overlay wireguard --endpoint "+r.Dialled.Addr().String(),
+			"node %s is behind NAT, and has the same private address as this host, %s", e.Node, self.Addr.Addr())
+	}
 	if err := checkUnique(v, who, r); err != nil {
 		return reach{}, err
 	}
-	err := e.checkAddress(ctx, who, r, translated)
+	seen, err := e.checkAddress(ctx, who, r, translated)
 	switch {
+	case unaware && seen.IsValid() && seen != self.Addr.Addr():
+		return reach{}, e.refuseWithoutEndpoint(v, r)
 	case r.Kubernetes != nil && translated:
 		return reach{}, refuse(kubernetesFix, "Kubernetes nodes can't join through NAT yet, and node %s is behind one", e.Node)
 	case err == nil && translated && isPublic(r.Address.Addr()):
@@ -52,11 +60,19 @@ func (e *Enroller) judge(ctx context.Context, who requester, r transport.EnrolRe
 		return reach{tunnelled: translated}, nil
 	case v.Backend() != state.WireGuard || r.Kubernetes != nil:
 		return reach{}, err
-	case !translated && r.Dialled != self.Addr:
-		return reach{}, refuse(fmt.Sprintf("add endpoints: [%q] to the configuration of %s, and restart its agent", r.Dialled.Addr(), e.Node),
-			"node %s is behind NAT too, and does not know its public address: it listens at %s", e.Node, self.Addr)
+	case unaware:
+		return reach{}, e.refuseWithoutEndpoint(v, r)
 	}
 	return reach{tunnelled: true}, nil
+}
+
+// refuseWithoutEndpoint is for a host that would look for this node at its private address.
+func (e *Enroller) refuseWithoutEndpoint(v state.View, r transport.EnrolRequest) error {
+	fix := fmt.Sprintf("add endpoints: [%q] to the configuration of %s, and restart its agent", r.Dialled.Addr(), e.Node)
+	if v.Backend() != state.WireGuard || r.Kubernetes != nil {
+		fix = natFix(r)
+	}
+	return refuse(fix, "node %s is behind NAT, and does not know its public address: it listens at %s", e.Node, e.Self.Addr)
 }
 
 // checkToken returns the refusal that a token would get.
@@ -110,26 +126,26 @@ func natFix(r transport.EnrolRequest) string {
 	return "use a mesh with --overlay wireguard, which works through NAT; or connect the sites by a VPN, and set --address"
 }
 
-// checkAddress returns why the mesh can't use the address that a host has.
-func (e *Enroller) checkAddress(ctx context.Context, who requester, r transport.EnrolRequest, translated bool) error {
+// checkAddress returns why the mesh can't use the address that a host has, or as which address the host sees this node.
+func (e *Enroller) checkAddress(ctx context.Context, who requester, r transport.EnrolRequest, translated bool) (here netip.Addr, err error) {
 	addr, seen := r.Address.Addr(), addrOf(who.from)
 	if !addr.IsValid() || addr.IsUnspecified() {
-		return refuse(natFix(r), "this host has no IPv4 address that leads to node %s", e.Node)
+		return here, refuse(natFix(r), "this host has no IPv4 address that leads to node %s", e.Node)
 	}
 	if len(r.Nonce) == 0 {
-		return nil
+		return here, nil
 	}
 	from := e.Self.Addr.Addr()
 	if translated {
 		from = netip.Addr{}
 	}
-	switch err := r.DialBack(ctx, from, []netip.AddrPort{r.Address}); {
+	switch here, err = r.DialBack(ctx, from, []netip.AddrPort{r.Address}); {
 	case err == nil:
-		return nil
+		return here, nil
 	case addr != seen:
-		return refuse(natFix(r), "node %s can't reach this host at %s, because it is behind NAT: the mesh sees it as %s", e.Node, r.Address, seen)
+		return here, refuse(natFix(r), "node %s can't reach this host at %s, because it is behind NAT: the mesh sees it as %s", e.Node, r.Address, seen)
 	}
-	return refuse("open the ports of docs/start/requirements.md in the firewalls of this host and its network",
+	return here, refuse("open the ports of docs/start/requirements.md in the firewalls of this host and its network",
 		"node %s can't reach this host at %s: nothing arrives on that UDP port", e.Node, r.Address)
 }
 
@@ -146,10 +162,13 @@ func (e *Enroller) checkEndpoints(ctx context.Context, v state.View, r transport
 	if err != nil {
 		return refuse("correct --endpoint", "node %s can't resolve the endpoint: %v", e.Node, err)
 	}
+	if slices.Contains(addrs, r.Dialled.Addr()) && r.Address.Port() == r.Dialled.Port() {
+		return refuse("name this host's own public address, or leave --endpoint out", "the endpoint %s leads to node %s", r.Dialled.Addr(), e.Node)
+	}
 	if len(r.Nonce) == 0 {
 		return nil
 	}
-	switch err := r.DialBack(ctx, netip.Addr{}, endpoint.WithPort(addrs, r.Address.Port())); {
+	switch _, err := r.DialBack(ctx, netip.Addr{}, endpoint.WithPort(addrs, r.Address.Port())); {
 	case errors.Is(err, transport.ErrNoRoute):
 		return refuse("add an endpoint in that node's IP version, or leave --endpoint out", "node %s has no route to %s", e.Node, strings.Join(r.Endpoints, ", "))
 	case err != nil:

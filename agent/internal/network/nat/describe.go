@@ -1,9 +1,11 @@
 package nat
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/drover-mesh/drover/internal/traversal"
 	"github.com/drover-mesh/drover/state"
@@ -29,19 +31,20 @@ func Problems(ctx context.Context, paths traversal.Reporter, v state.View, self 
 	}
 	cidr, servers, relays, direct, needed := v.Network().NodeCIDR, 0, 0, 1, ""
 	for _, n := range v.Nodes() {
-		if !n.Hidden(cidr) {
-			relays++
-		}
 		if n.Server {
 			servers++
 		}
 		i := slices.IndexFunc(status.Paths, func(p traversal.Path) bool { return p.Node == n.Name })
-		if i < 0 || !n.Server || !n.Hidden(cidr) {
-			continue
-		}
-		if status.Paths[i].Relay == "" {
+		switch {
+		case i < 0:
+		case !n.Hidden(cidr):
+			if status.Paths[i].Kind() == traversal.Direct {
+				relays++
+			}
+		case !n.Server:
+		case status.Paths[i].Relay == "":
 			direct++
-		} else {
+		default:
 			needed = status.Paths[i].Relay
 		}
 	}
@@ -49,4 +52,30 @@ func Problems(ctx context.Context, paths traversal.Reporter, v state.View, self 
 		return nil
 	}
 	return []string{fmt.Sprintf("node %s is the only relay between servers behind NAT, so the mesh has no quorum without it: add a second node with a public address", needed)}
+}
+
+// Problem says why a node that is cut off from the mesh has no tunnel to it, or returns "".
+func (x Exchange) Problem() string {
+	x.mu.Lock()
+	l := x.list()
+	x.mu.Unlock()
+	if !x.Agent.Tunnelled() || x.current() && !x.Detached() {
+		return ""
+	}
+	var silent []string
+	for _, name := range l.relays() {
+		if x.Tunnels.Working(name) {
+			return ""
+		}
+		n, _ := l.find(name)
+		silent = append(silent, name+" at "+cmp.Or(strings.Join(n.Endpoints, ", "), n.Addr.Addr().String()))
+	}
+	switch port := x.Agent.Overlay.Port; {
+	case len(silent) > 0:
+		return fmt.Sprintf("no tunnel works, to node %s: check that node's public address, and open UDP %d to %d there",
+			strings.Join(silent, " or "), port, x.Tunnels.RelayPort())
+	case len(l.Nodes) == 0 && len(x.Agent.JoinEndpoints) > 0:
+		return "no node has answered at " + strings.Join(x.Agent.JoinEndpoints, ", ") + ": check joinEndpoints in this node's configuration"
+	}
+	return ""
 }

@@ -66,6 +66,10 @@ func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 	id := h.Transport.Identity()
 	checkClocks(&s, h.ClockOffsets()) // first, because a wrong clock causes other problems
 	checkCertificate(&s, time.Now(), id.ValidFrom(), id.Expires)
+	leastMTU := "1280"
+	if v.Network().NodeCIDR.IsValid() {
+		leastMTU += ", or 1418 behind NAT if it drops fragments"
+	}
 	for _, n := range nodes {
 		switch n.State {
 		case api.NodeAlive:
@@ -77,7 +81,7 @@ func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 		}
 		if n.Unreachable != "" && s.ClockProblem == "" {
 			s.Problems = append(s.Problems, fmt.Sprintf("node %s answers gossip, but not at %s (%s): allow that UDP port in both directions, "+
-				"and check that the path's MTU is at least 1280", n.Name, n.Address, n.Unreachable))
+				"and check that the path's MTU is at least %s", n.Name, n.Address, n.Unreachable, leastMTU))
 		} else if n.Lag != "" {
 			s.Problems = append(s.Problems, cluster.DescribeLag(n.Name, quorum.Lag(n.Lag)))
 		}

@@ -44,9 +44,10 @@ func Host(ctx context.Context, c configs.Config, log *slog.Logger) error {
 		return err
 	}
 	// Their network goes first: a copy that waits here for its pod's arrival elsewhere must not tell clients that it ends.
-	errs := []error{fencing.EndAll(ctx, c.RunDir), route.Sweep(ctx, route.Config{Log: log}), shield.RemoveShield(), tunnel.Sweep(), fence.NewMute(0).Sweep()}
+	errs := []error{fencing.EndAll(ctx, c.RunDir), route.Sweep(ctx, route.Config{Log: log}), shield.RemoveShield()}
+	errs = append(errs, tunnel.StopTraversal(ctx, c.RunDir), tunnel.Sweep(), fence.NewMute(0).Sweep())
 	errs = append(errs, nft.Remove(0, service.Table), nft.Remove(0, policy.Table), nft.Remove(0, traffic.Table))
-	errs = append(errs, tunnel.StopRelay(ctx, c.RunDir), endDrill(ctx, c.RunDir), dns.Remove(ctx, c.RunDir), neighbor.Remove())
+	errs = append(errs, endDrill(ctx, c.RunDir), dns.Remove(ctx, c.RunDir), neighbor.Remove())
 	runtime, err := OpenBareRuntime(c, log)
 	if err == nil {
 		err = runtime.RemoveAll(ctx)
