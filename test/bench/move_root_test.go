@@ -38,7 +38,7 @@ func BenchmarkMoveAgainstRunc(b *testing.B) {
 	require.NoError(b, err)
 	b.Cleanup(func() { require.NoError(b, l.Down(context.Background())) })
 
-	ours := deployOurs(ctx, b, l, image)
+	ours := deployOurs(ctx, b, l, image, lab.ClientSite)
 	theirs := deployTheirs(ctx, b, l, image)
 	var took [2]time.Duration
 	for b.Loop() {
@@ -65,14 +65,14 @@ type ourMove struct {
 	at, to  string
 }
 
-func deployOurs(ctx context.Context, b *testing.B, l *lab.Lab, image string) *ourMove {
+func deployOurs(ctx context.Context, b *testing.B, l *lab.Lab, image, clientSite string) *ourMove {
 	socket, err := l.Socket("ams")
 	require.NoError(b, err)
 	m := &ourMove{client: api.NewClient(socket), at: "ams", to: "fra"}
 	b.Cleanup(m.client.Close)
 	pod, err := demo.Deploy(ctx, m.client, "redis", image, workload.Redis)
 	require.NoError(b, err)
-	m.counter, err = workload.NewCounter(ctx, l.Dialer(lab.ClientSite), pod.Address+":6379")
+	m.counter, err = workload.NewCounter(ctx, l.Dialer(clientSite), pod.Address+":6379")
 	require.NoError(b, err)
 	require.NoError(b, m.counter.Fill(ctx, fill))
 	m.counter.Start()

@@ -55,7 +55,7 @@ func BenchmarkObservability(b *testing.B) {
 	b.Cleanup(func() { _ = follower.Wait() }) // the end of ctx kills it
 	fresh := idleGrowth(b, on, off)
 
-	pods := []*ourMove{deployOurs(ctx, b, on, image), deployOurs(ctx, b, off, image)}
+	pods := []*ourMove{deployOurs(ctx, b, on, image, lab.ClientSite), deployOurs(ctx, b, off, image, lab.ClientSite)}
 	for _, pod := range pods {
 		pod.move(ctx, b) // the first move also copies the image
 	}

@@ -12,6 +12,7 @@ func TestHosts(t *testing.T) {
 	say("two hosts up")
 	runSteps(t, []step{
 		{"install the package", w.install},
+		{"move a pod through NAT and a relay, on the kernel's WireGuard", w.relayInLab},
 		{"join both into a mesh", w.join},
 		{"the kernel tells of mappings and of writes", w.askKernel},
 		{"move a large file that is written", w.moveTable},
@@ -28,7 +29,10 @@ func TestHosts(t *testing.T) {
 		{"remove and install again, with the pod running", w.reinstall},
 		{"let systemd make the control groups", w.systemdDriver},
 		{"purge", w.purge},
-		{"a host with a lesser CPU is refused", w.refuseLesser},
+		{"a third host joins from behind NAT", w.joinThroughNAT},
+		{"its lesser CPU is refused", w.refuseLesser},
+		{"the relay and the tunnel outlive their agents", w.killAgentsBehindNAT},
+		{"it returns after a reboot, and is purged", w.rebootBehindNAT},
 		{"no kernel complained", w.oopses},
 	})
 }

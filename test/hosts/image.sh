@@ -15,10 +15,10 @@ rm -rf "$root" "$dir/initrd.d" "$dir/disk.img" "$dir/root.tar"
 trap 'rm -rf "$root" "$dir/initrd.d"' EXIT
 
 # What the guest has, and what it can install besides, with what that recommends.
-base=systemd,systemd-sysv,dbus,udev,kmod,iproute2,iputils-ping,procps,openssh-server,e2fsprogs,xfsprogs,linux-image-cloud-amd64
+base=systemd,systemd-sysv,dbus,udev,kmod,iproute2,iputils-ping,nftables,procps,openssh-server,e2fsprogs,xfsprogs,linux-image-cloud-amd64
 depends='runc conmon criu chrony'
 if [ "$kind" = node ]; then
-	base+=,linux-sysctl-defaults,apparmor,iptables,nftables,conntrack,containerd depends=
+	base+=,linux-sysctl-defaults,apparmor,iptables,conntrack,containerd depends=
 fi
 
 quiet=(--aptopt='APT::Install-Recommends "false"' --aptopt='Acquire::Languages "none"' --dpkgopt=force-unsafe-io)

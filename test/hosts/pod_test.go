@@ -101,18 +101,8 @@ func stopCounting(t *testing.T, counter *workload.Counter) {
 	require.Zero(t, count.Resets)
 }
 
-// refuseLesser boots the second host's disk as a third one, whose CPU lacks what the pod may have found at its start.
+// refuseLesser tries a move to the third host, whose CPU lacks what the pod may have found at its start.
 func (w *world) refuseLesser(t *testing.T) {
-	must(t, w.h2, "systemctl poweroff")
-	require.NoError(t, w.h2.halt(t.Context()))
-	h3 := *w.h2
-	h3.name, h3.cpu = "h3", lesser
-	require.NoError(t, run(t.Context(), "mv", w.h2.file("disk"), h3.file("disk")))
-	*w.h2 = h3 // its clean-up is that of the slot
-	require.NoError(t, w.h2.boot(t.Context(), false))
-	must(t, w.h2, "apt-get install --yes --quiet=2 /root/new.deb")
-	w.enrol(t, w.h2)
-	w.awaitMesh(t)
 	before := w.awaitPod(t, w.h1)
 	for _, how := range []string{"", " --dry-run"} {
 		said := must(t, w.h1, "drover migrate redis --to h3"+how+" 2>&1 && exit 1 || echo exit code $?")

@@ -90,7 +90,7 @@ func Run(ctx context.Context, o Options, status func(line string)) (r Result, er
 		return r, err
 	}
 	status(fmt.Sprintf("measuring for %s", o.Duration))
-	used, err := measure(ctx, l, o.Duration)
+	used, err := Measure(ctx, l, o.Duration)
 	if err != nil {
 		return r, err
 	}

@@ -27,8 +27,8 @@ type sample struct {
 	bytes uint64
 }
 
-// measure returns what each site uses in the next d.
-func measure(ctx context.Context, l *lab.Lab, d time.Duration) (map[string]Use, error) {
+// Measure returns what each site uses in the next d.
+func Measure(ctx context.Context, l *lab.Lab, d time.Duration) (map[string]Use, error) {
 	start := time.Now()
 	before, err := sampleAll(ctx, l)
 	if err == nil {
