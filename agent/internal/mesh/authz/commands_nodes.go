@@ -60,4 +60,3 @@ func checkOwnAddresses(v state.View, n state.Node) error {
 	}
 	return nil
 }
-
