@@ -1,9 +1,16 @@
 package state
 
-import "github.com/drover-mesh/drover/state/internal/table"
+import (
+	"cmp"
+
+	"github.com/drover-mesh/drover/state/internal/table"
+)
 
 // Abort ends a migration before its Activate, so the pod stays on the source. The source thaws the pod only after its Abort has
 // succeeded. The first of Activate and Abort in the log wins, and the other is always refused. It is idempotent.
+//
+// An armed migration ends only with a promise, or after its [Disarm]. Any other Abort recalls it: the command succeeds, but the
+// migration stays Reserved until the target has aborted or activated it.
 type Abort struct {
 	Migration string `json:"migration"`
 	Reason    string `json:"reason"`
@@ -13,12 +20,21 @@ type Abort struct {
 	Epoch uint64 `json:"epoch,omitempty"`
 	// Group is the group that such a Reserve would join. An Abort of any member aborts the whole [Group].
 	Group string `json:"group,omitempty"`
+	// Node is the proposer, if that is an end of an armable migration. With Promise, the source has not handed the pod over, or the target has
+	// not taken it; and it never will.
+	Node    string `json:"node,omitempty"`
+	Promise bool   `json:"promise,omitempty"`
 }
 
 // Kind implements [Command].
 func (Abort) Kind() Kind { return KindAbort }
 
-func (c Abort) requires() (FeatureLevel, string) { return groupLevel(c.Group != "") }
+func (c Abort) requires() (FeatureLevel, string) {
+	if c.Node != "" || c.Promise {
+		return LevelHandover, earlyHandover
+	}
+	return groupLevel(c.Group != "")
+}
 
 func (c Abort) apply(m *Machine) Result {
 	g, ok := table.Get(m.t.migrations, c.Migration)
@@ -27,12 +43,25 @@ func (c Abort) apply(m *Machine) Result {
 	}
 	switch g.Phase {
 	case Reserved:
-		m.abort(g, c.Reason)
+		c.abortReserved(m, g)
 		return m.succeed(g.Pod, g.ID)
 	case Aborted:
 		return m.succeed(g.Pod, g.ID)
 	default:
 		return m.refuse(g.Pod, g.ID, "%s can't be aborted: pod %s was activated at %s", g, g.Pod, g.Target)
+	}
+}
+
+func (c Abort) abortReserved(m *Machine, g Migration) {
+	switch {
+	case !g.Armed:
+		m.abort(g, c.Reason)
+	case c.Promise && (c.Node == g.Source || c.Node == g.Target):
+		m.abort(g, cmp.Or(g.Reason, c.Reason))
+	case g.MayRunAtTarget():
+		m.recall(g, c.Reason)
+	case c.Node == g.Source:
+		m.revive(g)
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 // Activate, Abort, Complete and Return: the first in the log wins. In other respects it works like [Failover]. It is idempotent.
 //
 // If the migration is Reserved, the source owns the pod. The migration becomes Aborted, and the pod restarts on To from its
-// image.
+// image. That is refused while the pod may run at the target, see [Arm].
 //
 // If it is Activated, the target owns the pod, and the source's frozen copy is the newest state left. The migration becomes
 // FailedOver, and the pod resumes from that copy. It restarts from its image on another node only if the source is lost or
@@ -56,6 +56,8 @@ func (c AbortAndFailover) apply(m *Machine) Result {
 	switch {
 	case !g.Phase.Open():
 		return m.refuse(pod.Name, g.ID, "%s is over: %s", g, g.Phase)
+	case g.MayRunAtTarget():
+		return m.refuse(pod.Name, g.ID, "pod %s may be running at %s", pod.Name, g.Target)
 	case pod.Node != c.From || pod.Epoch != c.Epoch:
 		return m.refuse(pod.Name, g.ID, "pod %s is at %s in epoch %d, not at %s in epoch %d", pod.Name, pod.Node, pod.Epoch, c.From, c.Epoch)
 	}

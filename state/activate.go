@@ -3,7 +3,7 @@ package state
 import "github.com/drover-mesh/drover/state/internal/table"
 
 // Activate makes the target the pod's owner. It is the point of no return. The target proposes it when it has received and
-// verified all of the pod, and resumes the pod only after it has succeeded. The first of Activate and Abort in the log wins, and
+// verified all of the pod, and resumes the pod only after it or [Arm] has succeeded. The first of Activate and Abort in the log wins, and
 // the other is always refused.
 //
 // A repeated Activate succeeds while its node still owns the pod at that epoch. It is refused once the pod has moved again.
@@ -28,6 +28,9 @@ func (c Activate) apply(m *Machine) Result {
 	}
 	switch g.Phase {
 	case Reserved:
+		if !g.TargetLost.IsZero() {
+			return m.refuse(g.Pod, g.ID, "%s can't be activated: %s", g, g.Reason)
+		}
 		if g.Group != "" {
 			return m.refuse(g.Pod, g.ID, "%s can only be activated with its group %s", g, g.Group)
 		}
@@ -49,6 +52,6 @@ func (m *Machine) activate(g Migration) {
 	m.putPod(pod)
 	m.usePermit(PermitMove, pod.Name)
 	m.placeVolumes(pod)
-	g.Phase = Activated
+	g.Phase, g.Recalled, g.Reason = Activated, false, ""
 	m.putMigration(g)
 }

@@ -120,6 +120,10 @@ func (e envelope) command() (Command, error) {
 		return strict[GrantPermit](e.Body)
 	case KindReserve:
 		return strict[Reserve](e.Body)
+	case KindArm:
+		return strict[Arm](e.Body)
+	case KindDisarm:
+		return strict[Disarm](e.Body)
 	case KindActivate:
 		return strict[Activate](e.Body)
 	case KindAbort:

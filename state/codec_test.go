@@ -71,6 +71,8 @@ func everyCommand() []Command {
 		AbortGroup{Group: "g1", Reason: "cancelled"},
 		GrantPermit{Permit: Permit{Action: PermitMove, Pod: "redis", Node: "ams", UID: "u1", Epoch: 1, To: "fra"}},
 		Reserve{Migration: "m-1", Pod: "redis", Source: "ams", Target: "fra", Epoch: 1},
+		Arm{"m-1", "fra"},
+		Disarm{"m-1", "fra", 3, time.Unix(1, 5).UTC(), "why"},
 		Activate{"m-1", "fra", 2},
 		Abort{Migration: "m-1", Reason: "why", UID: "u-1", Epoch: 2},
 		Return{Migration: "m-1", Node: "fra", Reason: "why", Ran: true, At: time.Unix(7, 0).UTC()},

@@ -44,6 +44,9 @@ const (
 	KindKeepStandby      Kind = "KeepStandby"
 	KindDropStandby      Kind = "DropStandby"
 
+	KindArm    Kind = "Arm"
+	KindDisarm Kind = "Disarm"
+
 	KindRaiseFeatureLevel Kind = "RaiseFeatureLevel"
 	KindRecordWarnings    Kind = "RecordWarnings"
 	KindJoinCluster       Kind = "JoinCluster"

@@ -12,8 +12,8 @@
 //   - The first Activate, Abort or AbortAndFailover of a migration wins, and the others are always refused.
 //   - Only the leader of the latest term in the log can take a pod from its node without that node's consent.
 //
-// A node runs a pod only while the committed state names it the owner at the epoch it knows, see [View.Owns]. A pod that can be
-// failed over also needs a [Lease].
+// A node runs a pod only while the committed state names it the owner at the epoch it knows, see [View.Owns], or while it is the target of
+// an armed migration whose source has handed the pod over, see [Arm]. A pod that can be failed over also needs a [Lease].
 //
 // # Feature levels
 //

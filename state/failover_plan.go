@@ -28,7 +28,7 @@ type Stranded struct {
 }
 
 // Failovers plans the failover of the lost nodes' pods. It returns one [Failover], [AbortAndFailover] or [FailoverUpdate] per pod,
-// sorted by pod name. Pods that no node can take are stranded. Call it again after a change to reconsider the pods that got no command.
+// sorted by pod name. An armed migration first gets a [Disarm] for its target, or an [Abort] for its source. Pods that no node can take are stranded. Call it again after a change to reconsider the pods that got no command.
 func Failovers(v View, l Loss) (commands []Command, stranded []Stranded) {
 	d := failoverPlanner{Loss: l, view: v, planned: map[string]string{}, exclude: map[string]string{}}
 	var pods []Pod
@@ -39,6 +39,12 @@ func Failovers(v View, l Loss) (commands []Command, stranded []Stranded) {
 	for _, pod := range v.awaitingPods() {
 		if slices.Contains(l.Nodes, pod.Node) {
 			pods = append(pods, Pod{Name: pod.Name, Node: pod.Node, Failover: FailoverStandby, Deleting: true})
+		}
+	}
+	for _, g := range v.OpenMigrations() {
+		if g.MayRunAtTarget() && slices.Contains(l.Nodes, g.Target) && !slices.Contains(l.Nodes, g.Source) {
+			pod, _ := v.Pod(g.Pod)
+			pods = append(pods, pod)
 		}
 	}
 	slices.SortFunc(pods, func(a, b Pod) int { return cmp.Compare(a.Name, b.Name) })
@@ -67,6 +73,15 @@ type failoverPlanner struct {
 func (d failoverPlanner) decide(pod Pod) (c Command, why string) {
 	reason := "node " + pod.Node + " is lost: it has not renewed its lease"
 	g, moving := d.view.Migration(pod.Migration)
+	switch {
+	case !g.MayRunAtTarget():
+	case d.lost(g.Target):
+		return Disarm{Migration: g.ID, Term: d.Term, At: d.At, Reason: "node " + g.Target + " is lost: it has not renewed its lease"}, ""
+	case g.Recalled:
+		return nil, ""
+	default:
+		return Abort{Migration: g.ID, Reason: reason}, ""
+	}
 	if moving && g.Phase == Activated && !d.lost(g.Source) {
 		d.planned[pod.UID] = g.Source
 		return AbortAndFailover{

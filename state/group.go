@@ -211,7 +211,7 @@ func (c AdvanceMember) apply(m *Machine) Result {
 }
 
 // AbortGroup aborts all migrations of a group, including those whose Reserve has not arrived. It is refused once the group is
-// activated. It is idempotent.
+// activated, and only recalls an armed one, see [Abort]. It is idempotent.
 type AbortGroup struct {
 	Group  string `json:"group"`
 	Reason string `json:"reason"`
@@ -228,6 +228,9 @@ func (c AbortGroup) apply(m *Machine) Result {
 		return refused("there is no group %.64q", c.Group)
 	case g.Phase == Activated:
 		return refused("group %s can't be aborted: it was activated", g.ID)
+	case table.At(m.t.migrations, g.Members[0].Migration).MayRunAtTarget():
+		m.recall(table.At(m.t.migrations, g.Members[0].Migration), c.Reason)
+		return Result{OK: true}
 	}
 	m.abortGroup(c.Group, c.Reason)
 	return Result{OK: true}

@@ -40,9 +40,11 @@ const (
 	LevelSharedNetworks FeatureLevel = 10
 	// LevelNAT adds [Network.NodeCIDR], [Node.Endpoints] and [UseToken.Tunnelled].
 	LevelNAT FeatureLevel = 11
+	// LevelHandover adds [Arm] and [Disarm], with [Reserve.Armable] and [Abort.Node].
+	LevelHandover FeatureLevel = 12
 
 	// MaxFeatureLevel is the highest level that this build understands. A command's result must never depend on it.
-	MaxFeatureLevel = LevelNAT
+	MaxFeatureLevel = LevelHandover
 )
 
 // levelMark precedes the level at the end of [Node.Version]. Agents of the first release reject unknown fields but accept any version,

@@ -1,16 +1,21 @@
 package state
 
-import "fmt"
+import (
+	"fmt"
+	"time"
+)
 
 // A MigrationPhase is the state of a migration with respect to ownership:
 //
 //	Reserved -> Activated -> Done | Returned | FailedOver
 //	Reserved -> Aborted
+//	Reserved -> FailedOver, if it was armed
 type MigrationPhase string
 
 // The phases of a migration.
 const (
-	// Reserved: the source owns the pod. It may freeze it, and thaws it only after a successful Abort.
+	// Reserved: the source owns the pod. It may freeze it, and thaws it only after a successful Abort. Once it has handed
+	// the pod over, the target of an armed migration may run it.
 	Reserved MigrationPhase = "Reserved"
 	// Activated: the target owns the pod and may resume it. The source keeps its frozen copy.
 	Activated MigrationPhase = "Activated"
@@ -42,6 +47,13 @@ type Migration struct {
 	Phase MigrationPhase `json:"phase"`
 	// Group is the ID of the [Group] that decides this migration, or "".
 	Group string `json:"group,omitempty"`
+	// Armable is as in [Reserve]. Armed means that [Arm] has won.
+	Armable bool `json:"armable,omitempty"`
+	Armed   bool `json:"armed,omitempty"`
+	// Recalled means that somebody wants the armed migration aborted, and only its target can tell whether that is safe.
+	Recalled bool `json:"recalled,omitempty"`
+	// TargetLost is the time of its [Disarm], or zero.
+	TargetLost time.Time `json:"targetLost,omitzero"`
 	// Returning is a [Return] that waits for those of [View.MovingWith], or nil. It must not be modified.
 	Returning *Return `json:"returning,omitempty"`
 	// NoReturn means that one of those has completed, so that the shared volumes on the source are stale.

@@ -57,6 +57,7 @@ func (r Rebuild) View() View {
 		return slices.Contains(r.Lost, node) || m.t.strict && !table.At(r.Backup.t.nodes, node).Server
 	})
 	r.keepServerKeys(m)
+	r.armMigrations(m)
 	for _, name := range r.Lost {
 		if !(ForgetNode{Name: name, At: r.At}).apply(m).OK {
 			m.revokeNode(name, r.At)
@@ -67,6 +68,21 @@ func (r Rebuild) View() View {
 	m.putEnrolment(e)
 	m.rotateSoon(KeyGossip) // the lost hosts have it
 	return m.View()
+}
+
+// armMigrations allows for an Arm or Activate that only the lost servers and a target had, whose agent has since forgotten it.
+func (r Rebuild) armMigrations(m *Machine) {
+	for _, g := range m.View().OpenMigrations() {
+		if g.Phase == Reserved && m.View().CanArm(g) && !slices.Contains(r.Lost, g.Source) {
+			g.Armed = true
+			m.putMigration(g)
+		}
+	}
+	for _, g := range m.View().OpenMigrations() {
+		if g.MayRunAtTarget() && (g.Target == r.Server.Node || slices.Contains(r.Lost, g.Target)) {
+			m.disarm(table.At(m.t.migrations, g.ID), r.At, "node "+g.Target+" was lost with the servers")
+		}
+	}
 }
 
 func (m *Machine) keepRevocations(v View, now time.Time) {

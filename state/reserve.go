@@ -18,12 +18,19 @@ type Reserve struct {
 	Epoch uint64 `json:"epoch,omitempty"`
 	// Group is the ID of the [Group] that the migration joins, or "".
 	Group string `json:"group,omitempty"`
+	// Armable means that both ends keep track of the hand-over, and say in each [Abort] whether it has happened. See [Arm].
+	Armable bool `json:"armable,omitempty"`
 }
 
 // Kind implements [Command].
 func (Reserve) Kind() Kind { return KindReserve }
 
-func (c Reserve) requires() (FeatureLevel, string) { return groupLevel(c.Group != "") }
+func (c Reserve) requires() (FeatureLevel, string) {
+	if c.Armable {
+		return LevelHandover, earlyHandover
+	}
+	return groupLevel(c.Group != "")
+}
 
 func (c Reserve) apply(m *Machine) Result {
 	if reason := checkName("ID of the migration", c.Migration); reason != "" {
@@ -61,7 +68,7 @@ func (c Reserve) apply(m *Machine) Result {
 		return m.refuse(pod.Name, "", "%s", reason)
 	}
 	m.putMigration(Migration{
-		ID: c.Migration, Pod: pod.Name, UID: pod.UID, Source: c.Source, Target: c.Target, Group: c.Group,
+		ID: c.Migration, Pod: pod.Name, UID: pod.UID, Source: c.Source, Target: c.Target, Group: c.Group, Armable: c.Armable,
 		Epoch: pod.Epoch + 1, Phase: Reserved, Drain: table.At(m.t.nodes, c.Source).Cordoned,
 	})
 	pod.Migration = c.Migration

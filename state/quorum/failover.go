@@ -55,7 +55,7 @@ func (r *leaseManager) failOver(decide func(state.View, state.Loss) []state.Comm
 	for i, c := range commands {
 		all.Go(func() {
 			outcomes[i] = Outcome{Command: c}
-			if outcomes[i].Err = checkFailoverTerm(c, loss.Term); outcomes[i].Err == nil {
+			if outcomes[i].Err = checkFailoverTerm(v, c, loss.Term); outcomes[i].Err == nil {
 				outcomes[i].Result, outcomes[i].Err = r.apply(c)
 			}
 		})
@@ -73,7 +73,12 @@ func (r *leaseManager) failOver(decide func(state.View, state.Loss) []state.Comm
 }
 
 // checkFailoverTerm returns an error unless c is a failover command of that term.
-func checkFailoverTerm(c state.Command, term uint64) error {
+func checkFailoverTerm(v state.View, c state.Command, term uint64) error {
+	if abort, ok := c.(state.Abort); ok {
+		if g, _ := v.Migration(abort.Migration); g.Armed { // this only recalls the move, which is safe in any term
+			return nil
+		}
+	}
 	var has uint64
 	switch c := c.(type) {
 	case state.Failover:
@@ -81,6 +86,8 @@ func checkFailoverTerm(c state.Command, term uint64) error {
 	case state.AbortAndFailover:
 		has = c.Term
 	case state.FailoverUpdate:
+		has = c.Term
+	case state.Disarm:
 		has = c.Term
 	default:
 		return notProposed(fmt.Errorf("%s is not a failover command", c.Kind()))
@@ -93,6 +100,9 @@ func checkFailoverTerm(c state.Command, term uint64) error {
 
 // checkProposable returns an error for the commands that only the leader itself may commit.
 func checkProposable(c state.Command) error {
+	if d, ok := c.(state.Disarm); ok && d.Node == "" {
+		return errors.New("only the leader may disarm a move for its target, see FailOver")
+	}
 	switch c.Kind() {
 	case state.KindReign, state.KindFailover, state.KindAbortAndFailover, state.KindFailoverUpdate:
 		return fmt.Errorf("only the leader may commit %s, see FailOver", c.Kind())

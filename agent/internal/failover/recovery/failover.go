@@ -73,6 +73,8 @@ func (f *Failovers) report(o quorum.Outcome) {
 	case o.Command.Kind() == state.KindFailoverUpdate:
 		f.Counter.FailedOver(state.OriginImage)
 		f.Log.Warn("a pod that was being replaced no longer waits for its node", "command", o.Command)
+	case o.Command.Kind() == state.KindDisarm, o.Command.Kind() == state.KindAbort:
+		f.Log.Warn("a move has lost one of its nodes, and the other now ends it", "command", o.Command)
 	case p != nil && p.Origin != nil:
 		f.Counter.FailedOver(p.Origin.Kind)
 		f.Log.Warn("a pod is started elsewhere", "pod", p.Name, "from", p.Origin.From, "to", p.Node, "epoch", p.Origin.Epoch,

@@ -45,6 +45,8 @@ func commandRules() map[state.Kind]Rule[state.Command] {
 		state.KindReserve:        when(mayReserve),
 		state.KindAbort:          when(mayAbort),
 		state.KindRecordWarnings: when(mayRecordWarnings),
+		state.KindArm:            asItself(func(c state.Arm) string { return c.Node }),
+		state.KindDisarm:         asItself(func(c state.Disarm) string { return c.Node }),
 		state.KindActivate:       asItself(func(c state.Activate) string { return c.Node }),
 		state.KindAdvanceMember:  asItself(func(c state.AdvanceMember) string { return c.Node }),
 		state.KindComplete:       asItself(func(c state.Complete) string { return c.Node }),

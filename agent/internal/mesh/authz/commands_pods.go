@@ -82,6 +82,9 @@ func schedulable(v state.View, p state.Pod, to, target string) bool {
 // mayAbort admits every Abort that changes nothing. A restarted agent learns the fate of a move from the records in the answer, and
 // would take a refusal without them to mean that its pod is gone.
 func mayAbort(v state.View, node string, c state.Abort) error {
+	if c.Node != "" && c.Node != node {
+		return speaksFor(node, c.Node)
+	}
 	g, known := v.Migration(c.Migration)
 	p, exists := v.PodByUID(c.UID)
 	if g.Phase.Open() && g.Source != node && g.Target != node || !known && exists && p.Node != node && p.Epoch+1 == c.Epoch {
