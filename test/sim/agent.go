@@ -22,7 +22,7 @@ type agent struct {
 func (n *node) begin() {
 	n.agent.start()
 	n.mind = &agent{n: n, busy: map[string]bool{}}
-	n.index = n.w.d.Uint64N(n.index + 1) // what it had heard is gone, or older
+	n.index = n.w.log.at(n.w.d.Uint64N(n.index + 1)).Index() // what it had heard is gone, or older
 	a := n.mind
 	n.w.d.timer(n.agent, n.w.d.between(time.Millisecond, 50*time.Millisecond), "begins", func() {
 		a.raiseFence()

@@ -124,13 +124,18 @@ func (x *mover) resume(step decide.Step) {
 		x.agents(step, 0, time.Millisecond, func() string { return "there is no lease" })
 		return
 	}
+	n.fence.thaw(x.move.UID)
 	x.hosts(step, time.Millisecond, 120*time.Millisecond, func() string {
 		c := n.host.gate(x.move.ID)
 		if c == nil {
 			return "the pod is gone"
 		}
-		c.gated = false
-		n.host.remember(c.uid, c.epoch)
+		if c.gated = false; n.w.runsEarly(n, c) {
+			n.w.resumedEarly(x.move)
+		}
+		if n.host.remember(c.uid, c.epoch); x.doomed && n.w.faulty() {
+			n.w.loseServers(n)
+		}
 		if n.w.strikes(40) {
 			return "the gate did not answer"
 		}
@@ -252,6 +257,8 @@ func (x *mover) tell(t decide.Tell) {
 		s := x.peer.mind.mover(move.ID + departing)
 		switch {
 		case s == nil:
+		case t.Milestone == decide.Prepared:
+			s.hearPrepared()
 		case t.Milestone == decide.GaveUp:
 			s.feed(decide.Lost{Why: t.Why})
 		default:

@@ -9,10 +9,12 @@ import (
 func (w *world) count(c state.Command, r state.Result) {
 	switch c := c.(type) {
 	case state.Abort:
-		if r.OK {
-			w.seen.add(abortWon)
-		} else if r.Migration != nil && r.Migration.Phase == state.Activated {
-			w.seen.add(activateWon)
+		w.countAbort(r)
+	case state.Disarm:
+		if r.OK && c.Node == "" {
+			w.seen.add(disarmedByLeader)
+		} else if r.OK {
+			w.seen.add(disarmedByTarget)
 		}
 	case state.AdvanceMember:
 		switch {
@@ -47,6 +49,31 @@ func (w *world) count(c state.Command, r state.Result) {
 		if r.OK && r.Pod != nil && r.Pod.Origin != nil && r.Pod.Origin.Kind == state.OriginFrozen {
 			w.seen.add(revived)
 		}
+	}
+}
+
+func (w *world) countAbort(r state.Result) {
+	switch g := r.Migration; {
+	case g == nil:
+	case g.Phase == state.Activated:
+		w.seen.add(activateWon)
+	case g.Phase != state.Aborted:
+	case !g.TargetLost.IsZero():
+		w.seen.add(disarmedUnchanged)
+	case g.Recalled:
+		w.seen.add(recalled)
+	default:
+		w.seen.add(abortWon)
+	}
+}
+
+func (w *world) resumedEarly(m decide.Move) {
+	w.seen.add(ranEarly)
+	if m.Memory.Behind {
+		w.seen.add(pagedEarly)
+	}
+	if m.Group != "" {
+		w.seen.add(groupEarly)
 	}
 }
 

@@ -16,8 +16,9 @@ func departure() map[decide.Step]func(*mover, decide.Step) {
 		decide.Reserve:   (*mover).askToPrepare,
 		decide.Presync:   (*mover).presync,
 		decide.Precopy:   (*mover).precopy,
-		decide.Freeze:    (*mover).freezeWithGroup,
+		decide.Freeze:    (*mover).freezeWhenReady,
 		decide.Final:     (*mover).dump,
+		decide.Handover:  (*mover).handOver,
 		decide.Retire:    (*mover).retire,
 		decide.Thaw:      (*mover).thaw,
 		decide.Revive:    (*mover).thaw,
@@ -104,7 +105,11 @@ func (x *mover) freeze(step decide.Step) {
 // dump has CRIU write down the frozen pod, and sends it. CRIU goes on without the agent.
 func (x *mover) dump(step decide.Step) {
 	n := x.a.n
-	x.hosts(step, 30*time.Millisecond, 400*time.Millisecond, func() string {
+	var late time.Duration
+	if n.w.sharp && n.w.strikes(2) {
+		late = n.w.upsetHandover(x)
+	}
+	x.hosts(step, late+30*time.Millisecond, late+400*time.Millisecond, func() string {
 		c := x.copy()
 		switch {
 		case c == nil:
@@ -112,13 +117,12 @@ func (x *mover) dump(step decide.Step) {
 		case n.w.strikes(25):
 			n.w.seen.add(criuDied)
 			return "CRIU was killed"
-		case n.agent.dead || x.stopping:
+		case n.agent.dead || x.stopping && n.w.d.oneIn(2): // a stop may come too late
 			return "nobody takes the images"
 		}
-		image := &checkpoint{memory: c.memory, life: c.life, corrupt: n.w.strikes(25)}
-		move := x.move
-		x.listen()
-		n.w.net.send(n, x.peer, once, "images of "+move.ID, func() { x.peer.mind.receive(move.ID, image) })
+		if x.image = (&checkpoint{memory: c.memory, life: c.life, corrupt: n.w.strikes(25)}); !x.move.Armable {
+			x.sendImages()
+		}
 		return ""
 	})
 }

@@ -69,9 +69,12 @@ func (w *world) ambush(a, b *node, action decide.Action) {
 // ambushes says how seldom one is laid at an action: more of them where the outcome is decided.
 func ambushes(action decide.Action) int {
 	p, proposal := action.(decide.Propose)
+	_, note := action.(decide.Note)
 	switch {
 	case returns(action):
 		return 2
+	case note:
+		return 8
 	case proposal && p.Command.Kind() == state.KindAdvanceMember:
 		return 5
 	case proposal:
@@ -88,6 +91,10 @@ func returns(action decide.Action) bool {
 
 // rarer are faults of which there need not be many.
 func (w *world) rarer(n *node) {
+	if w.doomed {
+		w.loseServers(n)
+		return
+	}
 	switch w.d.IntN(3) {
 	case 0:
 		w.fillDisk(n)
@@ -192,10 +199,13 @@ func (w *world) jump(n *node) {
 // sleep suspends a host, or pauses it as a hypervisor does: then no clock of it notices, until its wall time is set right. Its
 // fence goes on first when it wakes.
 func (w *world) sleep(n *node, paused bool) {
+	w.sleepFor(n, w.d.between(500*time.Millisecond, 30*time.Second), paused)
+}
+
+func (w *world) sleepFor(n *node, t time.Duration, paused bool) {
 	if !n.host.awake() || n.fence.p.dead {
 		return
 	}
-	t := w.d.between(500*time.Millisecond, 30*time.Second)
 	if paused {
 		w.seen.add(hostPaused)
 	} else {
@@ -229,8 +239,9 @@ func (w *world) operate() {
 		c := w.clients[w.d.IntN(len(w.clients))]
 		to := w.nodes[w.d.IntN(len(w.nodes))]
 		switch {
-		case !w.grouped || w.d.oneIn(10):
+		case !w.grouped || w.d.oneIn(10) && !w.together:
 			w.askOwner(c.pod, to, "")
+		case w.together && w.reunite():
 		case to.alive() && len(w.log.view().OpenMigrations()) == 0:
 			w.beginGroup(to)
 		}
@@ -258,6 +269,7 @@ func (w *world) begin(n, to *node, name, group string) {
 	x := n.mind.depart(decide.Move{
 		ID: fmt.Sprintf("m-%d", w.moves), Pod: pod.Name, UID: pod.UID, Epoch: pod.Epoch + 1, Source: n.name, Target: to.name, Leased: leased,
 		Memory: decide.Memory{Ahead: w.d.oneIn(2), Behind: w.d.oneIn(4) && !leased}, Group: group,
+		Armable: w.doomed || !w.d.oneIn(6),
 	})
 	if group == "" && w.d.oneIn(4) {
 		w.d.timer(n.agent, w.d.between(0, 2*time.Second), "cancel "+x.move.ID, func() {

@@ -22,14 +22,29 @@ func (w *world) beginGroup(coordinator *node) {
 		if !r.OK {
 			return
 		}
+		var to *node
 		for _, name := range c.Pods {
-			pod, _ := coordinator.view().Pod(name)
-			w.askOwner(name, w.otherThan(pod.Node), c.Group)
+			if pod, _ := coordinator.view().Pod(name); to == nil || !w.together {
+				to = w.otherThan(pod.Node)
+			}
+			w.askOwner(name, to, c.Group)
 		}
 		w.d.timer(coordinator.agent, w.d.between(0, 3*groupWait), "cancel "+c.Group, func() {
 			w.log.propose(coordinator, state.AbortGroup{Group: c.Group, Reason: "cancelled"}, time.Second, func(state.Result, bool) {})
 		})
 	})
+}
+
+// reunite moves a pod to the first one, and reports whether any was elsewhere.
+func (w *world) reunite() bool {
+	pods := w.log.view().Pods()
+	for _, pod := range pods {
+		if pod.Node != pods[0].Node {
+			w.askOwner(pod.Name, w.node(pods[0].Node), "")
+			return true
+		}
+	}
+	return false
 }
 
 // otherThan returns a random node with another name.
@@ -71,7 +86,9 @@ func (w *world) checkGroups() {
 			continue
 		}
 		decision := m.Phase
-		if decision != state.Reserved && decision != state.Aborted {
+		if !m.TargetLost.IsZero() {
+			decision = state.Aborted
+		} else if decision != state.Reserved && decision != state.Aborted {
 			decision = state.Activated
 		}
 		if other, ok := decisions[m.Group]; ok && other != decision {

@@ -3,6 +3,8 @@ package sim
 import (
 	"slices"
 	"time"
+
+	"github.com/drover-mesh/drover/agent/migrate/decide"
 )
 
 // A host is a kernel and what it holds: copies of pods, the images of moves, and a disk. What is on the disk and was
@@ -19,8 +21,9 @@ type host struct {
 	slept   time.Duration // in all, since the boot: the kernel's timers stood still for so long
 	waiting []event       // for when it wakes
 	copies  []*copied
-	images  map[string]*checkpoint // by move, in memory
-	failed  map[string]bool        // moves whose pod ran here, and was ended since it couldn't go on
+	images  map[string]*checkpoint   // by move, in memory
+	notes   map[string][]decide.Step // by journal, in memory
+	failed  map[string]bool          // moves whose pod ran here, and was ended since it couldn't go on
 	mutes   map[string]time.Duration
 	stopped map[string]bool // pods whose cgroup the fence has frozen, by UID
 	disk    disk
@@ -110,6 +113,7 @@ func (h *host) lose() {
 	h.up = false
 	h.copies, h.images, h.failed = nil, map[string]*checkpoint{}, map[string]bool{}
 	h.mutes, h.stopped = map[string]time.Duration{}, map[string]bool{}
+	clear(h.notes)
 	h.disk.lose()
 	h.rouse()
 	h.d.wake(h) // to nobody

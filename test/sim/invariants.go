@@ -37,7 +37,7 @@ func (w *world) check() {
 	}
 }
 
-// checkCopies allows one copy of a pod to run, at its owner, at its epoch. A pod that others may take over is stopped by its
+// checkCopies allows one copy of a pod to run, at its owner or the target of its armed move, at its epoch. A pod that others may take over is stopped by its
 // fence; where that was killed together with the agent, the kernel's mute has to do until one of them is back.
 func (w *world) checkCopies(c *client) {
 	var at []string
@@ -51,7 +51,7 @@ func (w *world) checkCopies(c *client) {
 				continue
 			}
 			at = append(at, fmt.Sprintf("%s (epoch %d)", n.name, x.epoch))
-			if v := w.log.view(); !v.Owns(n.name, x.uid, x.epoch) {
+			if v := w.log.view(); !v.Owns(n.name, x.uid, x.epoch) && !w.runsEarly(n, x) {
 				pod, _ := v.Pod(c.pod)
 				w.violated(ruleOwner, "%s runs at %s in epoch %d; the mesh has it at %s in epoch %d", c.pod, n.name, x.epoch, pod.Node, pod.Epoch)
 			}

@@ -27,6 +27,8 @@ type log struct {
 	leader  *reign   // of the latest term; nil while there is none
 	tails   []*reign // whose entries may still survive: nothing was committed since
 	voters  []*node
+	lost    bool   // with all servers, see restore.go
+	heard   uint64 // the latest entry that any node has heard of
 
 	proposed  int
 	decided   int // failovers
@@ -116,7 +118,7 @@ func (l *log) elect() {
 			able = append(able, v)
 		}
 	}
-	if len(able) == 0 {
+	if len(able) == 0 || l.lost {
 		l.w.d.timer(l.clerk, l.w.d.between(200*time.Millisecond, time.Second), "election", l.elect)
 		return
 	}
@@ -262,7 +264,7 @@ func (l *log) feed(n *node) {
 	if via == nil {
 		return
 	}
-	index := uint64(len(l.views) - 1)
+	index := l.view().Index()
 	l.w.net.send(via, n, often, "feed", func() { n.hear(index) })
 }
 

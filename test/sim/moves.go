@@ -24,14 +24,17 @@ type mover struct {
 	timers   map[decide.Timer]int // the latest set of each
 	stopping bool
 	over     bool
+	doomed   bool
 	epoch    uint64 // the latest of the pod that this node heard of while it owned it
 
 	peer   *node // the other end
 	seen   decide.Seen
 	leased bool
 
-	listens time.Duration       // of a source: until when it waits for the target's next word; 0: it waits for none
-	answer  func(failed string) // of a target: to the source that has asked it to prepare; may be nil
+	listens  time.Duration       // of a source: until when it waits for the target's next word; 0: it waits for none
+	image    *checkpoint         // of a source: what it has dumped
+	prepared func()              // of a source: goes on when the target is ready; may be nil
+	answer   func(failed string) // of a target: to the source that has asked it to prepare; may be nil
 }
 
 // The ends of a move, as journals are named after them.
@@ -95,6 +98,9 @@ func (a *agent) recover() {
 		var steps []decide.Step
 		for _, line := range f.lines[1:] {
 			steps = append(steps, line.(decide.Step))
+		}
+		if m.Armable {
+			steps = append(steps, a.n.host.noted(f.name)...)
 		}
 		a.n.w.seen.add(movesTakenUp)
 		if end, ok := strings.CutPrefix(f.name, m.ID); ok && end == departing {
@@ -192,6 +198,8 @@ func (x *mover) carryOut(action decide.Action) {
 	switch action := action.(type) {
 	case decide.Record:
 		x.record(action.Step)
+	case decide.Note:
+		x.note(action.Step)
 	case decide.Do:
 		x.stopping = false
 		do, ok := x.steps[action.Step]
@@ -203,6 +211,15 @@ func (x *mover) carryOut(action decide.Action) {
 	case decide.Stop:
 		x.stopping = true
 	case decide.Propose:
+		switch c := action.Command.(type) {
+		case state.Disarm:
+			c.At = n.host.wall()
+			action.Command = c
+		case state.Arm, state.Activate:
+			if n.w.doomed && n.w.strikes(2) {
+				x.doom()
+			}
+		}
 		n.w.log.propose(n, action.Command, d.between(300*time.Millisecond, 6*time.Second), func(r state.Result, known bool) {
 			if !known {
 				x.feed(decide.Unknown{Ask: action.Ask})
@@ -242,7 +259,7 @@ func (x *mover) record(step decide.Step) {
 	disk := &n.host.disk
 	room := true
 	if disk.find(x.file) == nil {
-		room = disk.append(x.file, x.move)
+		room, n.host.notes[x.file] = disk.append(x.file, x.move), nil
 		disk.remove(x.after)
 	}
 	room = room && disk.append(x.file, step)

@@ -34,7 +34,7 @@ func (a *agent) save() {
 // workOffline starts the pods that a reboot has ended and that no other node can have.
 func (a *agent) workOffline() {
 	n, h := a.n, a.n.host
-	v := n.w.log.views[h.lastState]
+	v := n.w.log.at(h.lastState)
 	for _, pod := range v.PodsAt(n.name) {
 		if s := h.spec(pod.UID); s == nil || s.boots == h.boots || h.exclusive[pod.Name] != pod.Epoch || !v.Exclusive(n.name, pod) {
 			continue

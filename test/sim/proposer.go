@@ -32,10 +32,10 @@ func (l *log) propose(n *node, c state.Command, patience time.Duration, done fun
 			return
 		}
 		l.travel(p, func(r state.Result, index uint64) {
-			if p.answered || p.gaveUp || n.agent.life != p.life {
+			if p.answered || p.gaveUp || n.agent.life != p.life || l.forgotten(index) {
 				return
 			}
-			p.answered = true
+			p.answered, l.heard = true, max(l.heard, index)
 			n.hear(index)
 			done(r, true)
 		})
@@ -54,9 +54,9 @@ func (l *log) propose(n *node, c state.Command, patience time.Duration, done fun
 }
 
 // slowness is once in how many a proposal is slow: more often one that gives a pod back, which must not come after its proposer
-// has changed its mind.
+// has changed its mind, and an activation, so that armed pods run without one.
 func slowness(c state.Command) int {
-	if c.Kind() == state.KindReturn {
+	if member, _ := c.(state.AdvanceMember); c.Kind() == state.KindReturn || c.Kind() == state.KindActivate || member.Stage == state.MemberVerified {
 		return 2
 	}
 	return 10
@@ -74,7 +74,7 @@ func (l *log) travel(p *proposal, answer func(r state.Result, index uint64)) {
 // submit sends a proposal to whoever its node takes for the leader, directly or by way of another server.
 func (l *log) submit(p *proposal, answer func(r state.Result, index uint64)) {
 	r := l.believed()
-	if r == nil {
+	if r == nil || l.w.faulty() && l.w.d.now < p.by.gagged {
 		return
 	}
 	via := r.at

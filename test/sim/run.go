@@ -27,10 +27,15 @@ func Once(seed uint64, keep bool) Run {
 	if w.grouped = seed%4 == 3; w.grouped { // with frequent faults hardly any group would get as far as its freeze
 		pods, w.pace = pods+1, time.Minute
 	}
+	length := w.d.between(30*time.Second, 90*time.Second)
+	w.together, w.doomed = seed%8 == 7, seed%8 == 5 || seed%32 == 31
+	if w.sharp = seed%8 == 1 || seed%8 == 2 || seed%16 == 7; w.sharp {
+		w.pace, length = time.Minute, 3*length
+	}
 	w.found(pods)
 	w.live()
-	for until := w.d.between(30*time.Second, 90*time.Second); w.d.now < until && w.broken == nil; {
-		w.d.run(min(until, w.d.now+looking))
+	for w.d.now < length && w.broken == nil {
+		w.d.run(min(length, w.d.now+looking))
 	}
 	w.heal()
 	for until := w.d.now + settleWithin; w.broken == nil; {

@@ -31,15 +31,15 @@ func TestTheSameSeedIsTheSameRun(t *testing.T) {
 
 // TestRules runs as many seeds as a test may take. `make sim` runs more.
 func TestRules(t *testing.T) {
-	seeds := 100
+	seeds := 200
 	if testing.Short() {
-		seeds = 30
+		seeds = 64
 	}
 	s := Many(0, seeds, runtime.GOMAXPROCS(0), false)
 	if r := s.First; r != nil {
 		t.Fatalf("seed %d broke the rule %q: %s; replay it: make sim SEED=%d", r.Seed, r.Violation.Rule, r.Violation.What, r.Seed)
 	}
-	for _, what := range []rarity{unknownOutcome, moved, groupActivated, abortWon, failedOver, fenceFired, movesTakenUp, lossReported} {
+	for _, what := range []rarity{unknownOutcome, moved, ranEarly, recalled, groupActivated, abortWon, failedOver, fenceFired, movesTakenUp, lossReported} {
 		require.Positive(t, s.Seen[string(what)], what)
 	}
 }

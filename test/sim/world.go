@@ -12,17 +12,20 @@ import (
 
 // A world is a mesh with its hosts and the clients of its pods.
 type world struct {
-	d       *driver
-	net     *network
-	log     *log
-	nodes   []*node
-	clients []*client
-	outside *process // people, clients and misfortune
-	seen    rarities
-	moves   int
-	healed  bool
-	grouped bool          // the pods move as a group
-	pace    time.Duration // the longest time between two faults
+	d        *driver
+	net      *network
+	log      *log
+	nodes    []*node
+	clients  []*client
+	outside  *process // people, clients and misfortune
+	seen     rarities
+	moves    int
+	healed   bool
+	grouped  bool          // the pods move as a group
+	together bool          // and they have one node and one failover policy, so that the group can be armed
+	sharp    bool          // faults aim at hand-overs, and are otherwise rare
+	doomed   bool          // the servers may all be lost
+	pace     time.Duration // the longest time between two faults
 
 	// What is remembered for the sake of the rules.
 	leased   map[string]bool   // pods that others may take over, by UID
@@ -84,13 +87,18 @@ func (w *world) found(pods int) {
 		}})
 	}
 	commands = append(commands, state.RaiseFeatureLevel{Level: state.MaxFeatureLevel})
+	var node string
+	var leased bool
 	for i := range pods {
+		if i == 0 || !w.together {
+			node, leased = w.nodes[w.d.IntN(len(w.nodes))].name, w.d.IntN(3) > 0
+		}
 		pod := state.CreatePod{
-			Name: fmt.Sprintf("pod-%d", i), UID: fmt.Sprintf("u-%d", i), Node: w.nodes[w.d.IntN(len(w.nodes))].name, Created: wallBegin,
+			Name: fmt.Sprintf("pod-%d", i), UID: fmt.Sprintf("u-%d", i), Node: node, Created: wallBegin,
 			Containers: []state.Container{{Name: "main", Layers: []state.Digest{state.Digest("sha256:" + strings.Repeat("00", 32))}}},
 			Manifest:   json.RawMessage("{}"),
 		}
-		if w.d.IntN(3) > 0 {
+		if leased {
 			pod.Failover = state.FailoverRestart
 		}
 		w.leased[pod.UID] = pod.Failover != state.FailoverNone

@@ -12,11 +12,13 @@ type Action interface{ action() }
 type (
 	// Record writes a step to the journal and syncs it. The first Record of a move creates the journal.
 	Record struct{ Step Step }
+	// Note is Record without the sync, for a step in the pause of an [Move.Armable] move. It must outlast the agent, but not the host.
+	Note struct{ Step Step }
 	// Do starts a step.
 	Do struct{ Step Step }
 	// Stop asks the running step to end soon. The step still ends with [Done] or [Failed].
 	Stop struct{}
-	// Propose proposes a command to the mesh. The machine has no clock, so the driver adds the time to the Return of a
+	// Propose proposes a command to the mesh. The machine has no clock, so the driver adds the time to a Disarm, and to the Return of a
 	// pod that may have run.
 	Propose struct {
 		Ask     uint64 // increases with each proposal of a machine
@@ -48,6 +50,7 @@ type (
 )
 
 func (Record) action()        {}
+func (Note) action()          {}
 func (Do) action()            {}
 func (Stop) action()          {}
 func (Propose) action()       {}

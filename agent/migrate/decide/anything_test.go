@@ -3,6 +3,7 @@ package decide
 import (
 	"math/rand/v2"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -19,6 +20,7 @@ func TestMachinesStandAnything(t *testing.T) {
 	for seed := range seeds {
 		random := rand.New(rand.NewPCG(seed, 1))
 		m := Move{ID: "m-1", Pod: "redis", UID: "u-1", Epoch: 2, Source: "ams", Target: "fra", Leased: random.IntN(2) == 0, Memory: anyMemory(random)}
+		m.Armable = random.IntN(2) == 0
 		journal := steps(random)[:random.IntN(4)]
 		pairs := [][2]interface{ Handle(Input) []Action }{
 			{NewSource(m), NewSource(m)}, {RecoverSource(m, journal), RecoverSource(m, journal)},
@@ -71,6 +73,9 @@ func (p *promises) check(in Input, out []Action) {
 		case Record:
 			require.Empty(p.t, p.writing, "seed %d: %s is recorded while %s is", p.seed, a.Step, p.writing)
 			p.writing = a.Step
+		case Note:
+			require.Empty(p.t, p.writing, "seed %d: %s is noted while %s is written", p.seed, a.Step, p.writing)
+			p.writing = a.Step
 		case Propose:
 			require.Greater(p.t, a.Ask, p.ask)
 			p.ask = a.Ask
@@ -106,7 +111,7 @@ func (p *promises) next(r *rand.Rand, m Move) Input {
 		Seen{Migration: answerOf(r, m).Migration, Pod: answerOf(r, m).Pod}, Lease{r.IntN(2) == 0},
 		Fired{[]Timer{AskAgain, TryAgain, LookOver, Patience, Silence}[r.IntN(5)]},
 		Cancelled{"why"}, Lost{"why"}, Reached{[]Milestone{Restored, Activated, Resumed, Released, Paged}[r.IntN(5)]},
-		Begin{}, Heard{}, Arrived{}, Arrived{}, Chosen{anyMemory(r)},
+		Begin{}, Heard{}, Arrived{}, Arrived{}, Chosen{anyMemory(r)}, Readied{r.IntN(2) == 0}, Accompanied{},
 	}
 	return inputs[r.IntN(len(inputs))]
 }
@@ -115,7 +120,10 @@ func answerOf(r *rand.Rand, m Move) (a state.Result) {
 	a.OK = r.IntN(2) == 0
 	if r.IntN(8) > 0 {
 		phases := []state.MigrationPhase{state.Reserved, state.Activated, state.Done, state.Returned, state.Aborted, state.FailedOver}
-		a.Migration = &state.Migration{ID: m.ID, Phase: phases[r.IntN(len(phases))]}
+		a.Migration = &state.Migration{ID: m.ID, Phase: phases[r.IntN(len(phases))], Armed: m.Armable && r.IntN(2) == 0}
+		if a.Migration.Armed {
+			a.Migration.Recalled, a.Migration.TargetLost = r.IntN(3) == 0, []time.Time{{}, {}, time.Unix(1, 0)}[r.IntN(3)]
+		}
 	}
 	if r.IntN(8) > 0 {
 		a.Pod = &state.Pod{Name: m.Pod, UID: m.UID, Node: []string{"ams", "fra", "nyc"}[r.IntN(3)], Epoch: r.Uint64N(5)}
@@ -130,7 +138,7 @@ func answerOf(r *rand.Rand, m Move) (a state.Result) {
 func steps(r *rand.Rand) []Step {
 	all := []Step{
 		Preflight, Reserve, Presync, Precopy, Freeze, Final, Restore, Activate, Release, Paging, Retire, Thaw, Revive,
-		Prepare, Resume, Return, Fail, Cancel, Discard, Destroy, Forget,
+		Prepare, Resume, Return, Fail, Cancel, Discard, Destroy, Forget, Handover, Ready, Rebooted,
 	}
 	r.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	return all

@@ -44,6 +44,17 @@ func (c *core) record(s Step) {
 	c.emit(Record{s})
 }
 
+// note is record for a step that a synced record has announced.
+func (c *core) note(s Step) {
+	c.writing, c.retryStep = s, ""
+	c.emit(Note{s})
+}
+
+// mayHave reports whether a noted step may have begun. After a reboot only the record that has announced it is left.
+func (c *core) mayHave(noted, announced Step) bool {
+	return c.has(noted) || c.has(Rebooted) && c.has(announced)
+}
+
 // recorded notes that s is in the journal. It returns false if s was not being recorded.
 func (c *core) recorded(s Step) bool {
 	if s == "" || c.writing != s {

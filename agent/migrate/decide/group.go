@@ -22,5 +22,5 @@ func (t *Target) verifiedAnswer(r state.Result) {
 // awaitsGroup reports whether only the other members are missing. The view then suffices to learn of the activation, which saves
 // a commit: the report was answered under the current lease, so nobody can have taken the pod from this node since.
 func (t *Target) awaitsGroup() bool {
-	return t.verified && !t.activated && t.part == takingOver && t.asked == nil && t.deferred == nil
+	return t.verified && t.awaitsActivation() && t.asked == nil && t.deferred == nil
 }

@@ -68,6 +68,11 @@ type (
 
 	// Heard tells a target that the source is alive.
 	Heard struct{}
+	// Readied tells the target of an [Move.Armable] move that the source is about to freeze the pod. With Arm, it asks the mesh
+	// now, so that the pod need not wait for it later.
+	Readied struct{ Arm bool }
+	// Accompanied tells a target that all members of its group have recorded Restore on this node.
+	Accompanied struct{}
 	// Arrived says that the target has all of the pod's data, with the digests that the source sent.
 	Arrived struct{}
 )
@@ -89,6 +94,8 @@ func (Cancelled) input()    {}
 func (Reached) input()      {}
 func (Lost) input()         {}
 func (Heard) input()        {}
+func (Readied) input()      {}
+func (Accompanied) input()  {}
 func (Arrived) input()      {}
 
 // result converts the view to the form of an answer.
@@ -96,3 +103,8 @@ func (s Seen) result() state.Result { return state.Result{Migration: s.Migration
 
 // over reports whether the view shows that the move has ended.
 func (s Seen) over() bool { return s.Migration != nil && !s.Migration.Phase.Open() }
+
+// targetLost reports whether a move is open, and only its source can end it. See [state.Disarm].
+func targetLost(r state.Result) bool {
+	return phase(r) == state.Reserved && !r.Migration.TargetLost.IsZero()
+}

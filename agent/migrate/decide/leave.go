@@ -6,11 +6,14 @@ import "github.com/drover-mesh/drover/state"
 // proposal will get its own answer; only a node that was declared lost need not wait for it.
 func (t *Target) see(in Seen) {
 	t.seen = in
+	t.heedRecall()
 	switch {
 	case t.awaitsGroup() && phase(in.result()) == state.Activated:
 		t.activateWon()
+	case t.awaitsGroup() && targetLost(in.result()):
+		t.resolve(in.result())
 	case !in.over() || t.deferred != nil:
-	case t.part == receiving, t.part == aborting, t.part == takingOver && t.asked == nil:
+	case t.part == receiving, t.part == aborting, t.part == disarmed, (t.part == takingOver || t.awaitsActivation()) && t.asked == nil:
 		t.resolve(in.result())
 	case in.Migration.Phase == state.FailedOver && (t.part == takingOver || t.part == returning || t.part == running):
 		t.resolve(in.result())
@@ -46,9 +49,9 @@ func (t *Target) reason(r state.Result) string {
 }
 
 func (t *Target) applyResult(r state.Result) {
-	switch t.move.atTarget(r, t.has(Resume)) {
+	switch t.move.atTarget(r, t.mayHave(Resume, Ready)) {
 	case undecided:
-		t.recoverOwned()
+		t.stillOpen(r)
 	case left:
 		t.leave(Forget, leftAs(r))
 	case discarded:
@@ -93,9 +96,11 @@ func (t *Target) fired(timer Timer) {
 		t.do(t.retryStep)
 	case timer == LookOver && t.awaitsGroup():
 		t.activate()
+	case timer == LookOver && t.part == disarmed:
+		t.abort("asked by " + t.move.Target)
 	case timer == Silence && t.part == receiving && t.writing == "":
 		t.part = aborting
-		t.ask(t.move.abort(t.move.Target + " has not heard from " + t.move.Source + " for " + Abandoned.String()))
+		t.abort(t.move.Target + " has not heard from " + t.move.Source + " for " + Abandoned.String())
 	}
 }
 

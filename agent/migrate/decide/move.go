@@ -19,6 +19,8 @@ type Move struct {
 	Last bool
 	// Group is the ID of the [state.Group] that the move belongs to, or "". Such a move is never retried.
 	Group string
+	// Armable says that both ends keep track of the hand-over, so the target may arm the move. See [state.Arm].
+	Armable bool
 }
 
 // Stopped returns the abort reason for a move whose agent on that node stopped or was killed. Agents of different
@@ -32,12 +34,17 @@ type Memory struct {
 }
 
 func (m Move) reserve() state.Command {
-	return state.Reserve{Migration: m.ID, Pod: m.Pod, Source: m.Source, Target: m.Target, Epoch: m.Epoch - 1, Group: m.Group}
+	return state.Reserve{Migration: m.ID, Pod: m.Pod, Source: m.Source, Target: m.Target, Epoch: m.Epoch - 1, Group: m.Group, Armable: m.Armable}
 }
 
-// abort ends the move, even if its Reserve has not been applied yet.
-func (m Move) abort(why string) state.Command {
-	return state.Abort{Migration: m.ID, UID: m.UID, Epoch: m.Epoch, Reason: why, Group: m.Group}
+// abort ends the move, even if its Reserve has not been applied yet. handedOver says that the proposer may have done its part of the
+// hand-over.
+func (m Move) abort(node string, handedOver bool, why string) state.Command {
+	c := state.Abort{Migration: m.ID, UID: m.UID, Epoch: m.Epoch, Reason: why, Group: m.Group}
+	if m.Armable {
+		c.Node, c.Promise = node, !handedOver
+	}
+	return c
 }
 
 func (m Move) activate() state.Command {

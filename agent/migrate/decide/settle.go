@@ -13,7 +13,7 @@ func (s *Source) abort() {
 		return
 	}
 	s.part = asking
-	s.ask(s.move.abort(s.why))
+	s.ask(s.move.abort(s.move.Source, s.mayHave(Handover, Freeze), s.why))
 }
 
 // applyResult acts on the answer to an Abort.
@@ -49,7 +49,7 @@ func moved(at state.MigrationPhase) Outcome {
 // wait waits for the end of this move, or of the later move that now has the pod.
 func (s *Source) wait(later string) {
 	s.part, s.later = waiting, later
-	if later == "" && s.seen.over() { // the view has already shown the end
+	if later == "" && (s.seen.over() || targetLost(s.seen.result())) { // the view has already shown the end
 		s.abort()
 		return
 	}
@@ -75,7 +75,7 @@ func (s *Source) see(in Seen) {
 	case s.part == forward:
 		s.advance()
 	case s.part != waiting:
-	case s.later == "" && in.over(), s.later != "" && (in.Pod == nil || in.Pod.Migration != s.later):
+	case s.later == "" && (in.over() || targetLost(in.result())), s.later != "" && (in.Pod == nil || in.Pod.Migration != s.later):
 		s.abort()
 	}
 }

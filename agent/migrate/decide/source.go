@@ -140,6 +140,8 @@ func (s *Source) done(step Step) {
 		s.finish(s.outcome)
 	case s.stopped:
 		s.abort()
+	case step == Final && s.move.Armable:
+		s.note(Handover)
 	default:
 		s.enter()
 	}
@@ -165,7 +167,7 @@ func (s *Source) advance() {
 		s.end(Retire, Moved)
 	case s.step() == Paging && s.idle() && phase(r) == state.Done: // the target's report was lost
 		s.enter()
-	case s.seen.over() && phase(r) != state.Done:
+	case s.seen.over() && phase(r) != state.Done, targetLost(r):
 		s.stop("the move was ended: " + s.seen.Migration.Reason)
 	case s.idle() && s.until() != "" && slices.Contains(s.reached, s.until()):
 		s.enter()

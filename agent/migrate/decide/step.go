@@ -19,6 +19,13 @@ const (
 	Retire    Step = "retire"  // destroy the frozen copy
 )
 
+// What only an [Move.Armable] move has in its journal.
+const (
+	Handover Step = "handover" // at the source, after Final: tell the target what it must have. From here on it may run the pod
+	Ready    Step = "ready"    // at the target, only recorded: Restore and Resume may follow as notes
+	Rebooted Step = "rebooted" // never recorded: the driver adds it to a journal whose notes are lost
+)
+
 // The last step at the source, when it is not Retire.
 const (
 	Thaw   Step = "thaw"   // resume the frozen copy, unchanged
@@ -40,8 +47,9 @@ const (
 // A Milestone is progress that the target reports to the source.
 type Milestone string
 
-// The milestones of a take-over. Restored and Activated come in either order.
+// The milestones of a take-over. Activated may come at any point after the hand-over.
 const (
+	Prepared  Milestone = "prepared" // the answer to [Readied]: the pod may be frozen
 	Restored  Milestone = "restored"
 	Activated Milestone = "activated"
 	Resumed   Milestone = "resumed"

@@ -18,6 +18,9 @@ func (t *Target) activateWon() {
 		t.emit(Tell{Milestone: Activated})
 	}
 	t.activated, t.won = true, t.mayRun()
+	if c := t.conclusion; c != nil {
+		t.conclude(c)
+	}
 	t.join()
 }
 
@@ -27,20 +30,21 @@ func (t *Target) join() {
 	case t.part != takingOver || t.busy != "" || t.writing != "":
 	case t.restoreErr != "" && t.activated:
 		t.giveBack(t.restoreErr)
-	case t.restoreErr != "" && t.asked == nil:
+	case t.restoreErr != "" && t.asked == nil && !t.bound:
 		t.giveUp(t.restoreErr)
 	case !t.mayResume():
 	case !t.has(Resume): // after a host crash, this record tells the next agent that the pod may have run
-		t.record(Resume)
+		t.write(Resume)
 	default:
 		t.do(Resume)
 	}
 }
 
-// mayResume reports whether everything is restored and this node owns the pod: its Activate has won under the current
+// mayResume reports whether everything is restored and no other node can run the pod: its Activate or Arm has won under the current
 // lease, and no Return of its own can be pending.
 func (t *Target) mayResume() bool {
-	return t.restored && t.won && t.mayRun() && !t.has(Return)
+	early := t.armed && (t.move.Group == "" || t.accompanied)
+	return t.restored && (t.won || early) && t.mayRun() && !t.has(Return)
 }
 
 // lease handles a change of the lease. An Activate that won under an earlier lease, or without one, does not allow the
@@ -50,8 +54,13 @@ func (t *Target) lease(valid bool) {
 		return
 	}
 	t.leased, t.won, t.verified = valid, false, false
-	if valid && t.part == takingOver {
+	t.armed = false
+	switch {
+	case !valid:
+	case t.part == takingOver, t.awaitsActivation():
 		t.activate()
+	case t.part == receiving && t.has(Ready) && t.writing == "":
+		t.arm()
 	}
 }
 
@@ -59,7 +68,7 @@ func (t *Target) lease(valid bool) {
 func (t *Target) giveUp(why string) {
 	t.part = aborting
 	t.emit(Tell{GaveUp, why})
-	t.ask(t.move.abort(why))
+	t.abort(why)
 }
 
 // giveBack returns a pod that this node owns but never ran to the source. The source's frozen copy is still the newest
@@ -76,15 +85,21 @@ func (t *Target) giveBack(why string) {
 	t.record(Return)
 }
 
-// recoverOwned recovers a pod that this node owns. Unless it has run, it is restored again from the images, which are
-// all here.
-func (t *Target) recoverOwned() {
-	t.activated = true
-	if t.has(Return) {
+// recoverOwned recovers a pod that this node owns, or has taken in an armed move. Unless it has run, it is restored again from the
+// images, which are all here.
+func (t *Target) recoverOwned(activated bool) {
+	t.activated, t.bound, t.verified, t.conclusion = activated, !activated, false, nil
+	switch {
+	case t.has(Return):
 		t.giveBack("taking the pod over had failed")
-		return
+		if activated {
+			return
+		}
+	case t.restoreErr != "" && !activated:
+		t.part = takingOver
+	default:
+		t.part = takingOver
+		t.do(Cancel)
 	}
-	t.part = takingOver
-	t.do(Cancel)
 	t.activate()
 }

@@ -19,6 +19,13 @@ type Target struct {
 	verified   bool   // the move's group has been told, under the current lease, that all data is here
 	seen       Seen
 
+	arrived     bool          // while Ready was being recorded
+	arms        bool          // the source has asked for an Arm
+	armed       bool          // an Arm proposed under the current lease has won
+	accompanied bool          // no member of its group can still be aborted by a promise
+	bound       bool          // an Abort has shown that the move is armed, so only Activate leads on
+	conclusion  state.Command // the Complete or Return that waits for the activation
+
 	deferred *state.Result // an answer that interrupts the take-over; acted on when no step is running
 	outcome  Outcome
 	why      string
@@ -33,6 +40,7 @@ const (
 	recovering                    // the Abort of a restarted agent is pending
 	takingOver                    // restoring and activating, in parallel
 	returning                     // giving the pod back
+	disarmed                      // waiting for the source to end the move
 	running                       // the pod runs here
 	leaving                       // removing what is no longer needed
 	over
@@ -45,13 +53,13 @@ func NewTarget(m Move) *Target { return &Target{core: core{move: m}} }
 func RecoverTarget(m Move, journal []Step) *Target {
 	t := NewTarget(m)
 	t.journal = append([]Step{Prepare}, journal...)
-	t.part, t.recovered, t.mayRan = recovering, true, t.has(Resume)
+	t.part, t.recovered, t.mayRan = recovering, true, t.mayHave(Resume, Ready)
 	return t
 }
 
 // Takes reports whether data from the source is accepted: Prepare is done, and the move is neither restoring nor ended.
 func (t *Target) Takes() bool {
-	return t.part == receiving && t.prepared && t.writing == "" && t.deferred == nil
+	return t.part == receiving && t.prepared && (t.writing == "" || t.writing == Ready && !t.arrived) && t.deferred == nil
 }
 
 // Ended reports whether no more data will be accepted, because the take-over has started or the move has ended.
@@ -77,9 +85,16 @@ func (t *Target) Handle(in Input) []Action {
 	case Heard:
 		t.heard()
 	case Arrived:
-		if t.Takes() {
-			t.record(Restore)
+		if t.Takes() && t.writing == Ready {
+			t.arrived = true
+		} else if t.Takes() {
+			t.write(Restore)
 		}
+	case Readied:
+		t.readied(in.Arm)
+	case Accompanied:
+		t.accompanied = true
+		t.join()
 	case Seen:
 		t.see(in)
 	case Answered:
@@ -100,7 +115,7 @@ func (t *Target) begin() {
 		t.do(Prepare) // the first attempt failed
 	case t.begun:
 	case t.recovered: // the Abort doubles as a query: it wins if the move is not activated yet
-		t.ask(t.move.abort(Stopped(t.move.Target)))
+		t.abort(Stopped(t.move.Target))
 	default:
 		t.record(Prepare)
 	}
@@ -124,6 +139,12 @@ func (t *Target) recordedStep(s Step) {
 	case s == Prepare:
 		t.do(Prepare)
 		t.heard()
+		t.heedRecall()
+	case s == Ready && t.arrived:
+		t.write(Restore)
+	case s == Ready:
+		t.arm()
+		t.heedRecall()
 	case s == Restore:
 		t.part = takingOver
 		t.do(Restore)
@@ -143,7 +164,7 @@ func (t *Target) recordFailedStep(s Step, why string) {
 		t.emit(Finish{Outcome: Untouched, Why: why})
 	case t.deferred != nil:
 		t.resolve(*t.deferred)
-	case s == Restore:
+	case s == Restore, s == Ready:
 		t.giveUp(why)
 	default:
 		t.tryAgain(s)
@@ -202,7 +223,7 @@ func (t *Target) advance(s Step) {
 	case s == Restore:
 		t.join()
 	case s == Cancel && t.part == returning:
-		t.ask(t.move.giveBack(t.why, t.mayRan))
+		t.conclude(t.move.giveBack(t.why, t.mayRan))
 	case s == Cancel:
 		t.do(Restore) // already in the journal, since Activate came after it
 	case s == Resume:
@@ -210,7 +231,7 @@ func (t *Target) advance(s Step) {
 	case s == Release && t.move.Memory.Behind: // Complete would let the source destroy memory that the pod still needs
 		t.do(Paging)
 	case s == Release, s == Paging, s == Fail:
-		t.ask(t.move.complete())
+		t.conclude(t.move.complete())
 	}
 }
 
@@ -264,12 +285,15 @@ func (t *Target) answered(in Answered) {
 	_, verified := command.(state.AdvanceMember)
 	_, giveBack := command.(state.Return)
 	_, complete := command.(state.Complete)
+	_, arm := command.(state.Arm)
 	switch r := in.Result; {
+	case arm:
+		t.armAnswered(r)
 	case !abort && !r.OK && r.Migration == nil: // the mesh has forgotten the move; the answer to an Abort tells the rest
-		t.ask(t.move.abort("asked by " + t.move.Target))
+		t.abort("asked by " + t.move.Target)
 	case activate && r.OK:
 		t.activateWon()
-	case verified && r.OK && phase(r).Open():
+	case verified && r.OK && phase(r).Open() && !targetLost(r):
 		t.verifiedAnswer(r)
 	case complete && r.OK:
 		t.leave(Forget, Moved)

@@ -16,7 +16,7 @@ type Edit struct {
 
 // Breaks lists all, in the order in which they are told.
 func Breaks() []Break {
-	return []Break{
+	return append([]Break{
 		{"double activation", []Edit{{
 			"state/activate.go",
 			"	case Reserved:\n",
@@ -34,8 +34,8 @@ func Breaks() []Break {
 		}}},
 		{"thaw by a read", []Edit{{
 			"agent/migrate/decide/settle.go",
-			"	s.part = asking\n	s.ask(s.move.abort(s.why))\n",
-			"	if s.has(Freeze) && s.seen.Pod != nil && s.seen.Pod.Node == s.move.Source {\n		s.emit(Do{Thaw})\n	}\n	s.part = asking\n	s.ask(s.move.abort(s.why))\n",
+			"	s.part = asking\n",
+			"	if s.has(Freeze) && s.seen.Pod != nil && s.seen.Pod.Node == s.move.Source {\n		s.emit(Do{Thaw})\n	}\n	s.part = asking\n",
 		}}},
 		{"lease ignored", []Edit{{
 			"state/lease.go",
@@ -72,7 +72,7 @@ func Breaks() []Break {
 			"return lease + drift(lease) + FenceBound }",
 			"return lease / 2 }",
 		}}},
-	}
+	}, handoverBreaks()...)
 }
 
 // Find returns the break of a rule, whose words may be joined by dashes.
