@@ -20,6 +20,7 @@ type MoveOptions struct {
 	Outlast      bool          // the move goes on if the caller goes away: only CancelMigration ends it
 	FilesLast    bool          // the pod's own files are sent once it is frozen, and not before: to measure what that costs
 	Group        string        // the ID of the committed group that the move joins
+	Handover     string        // whether the pod may resume before the mesh has committed the move: auto, early or committed
 	Accept       string        // the names of the refusals that the caller accepts, separated by commas
 }
 
@@ -55,7 +56,7 @@ func (o MoveOptions) request(pod, to string) *droverv1.MigrateRequest {
 	return &droverv1.MigrateRequest{
 		Pod: pod, To: to, Mode: o.Mode, OnDivergence: o.OnDivergence, DowntimeBudgetMs: Milliseconds(o.Budget),
 		Bandwidth: o.Bandwidth, TimeoutMs: Milliseconds(o.Timeout), StallTimeoutMs: Milliseconds(o.Stall), FilesLast: o.FilesLast, Outlast: o.Outlast,
-		Group: o.Group, Accept: o.Accept,
+		Group: o.Group, Accept: o.Accept, Handover: o.Handover,
 	}
 }
 
@@ -63,7 +64,7 @@ func moveOptions(r *droverv1.MigrateRequest) MoveOptions {
 	return MoveOptions{
 		Mode: r.GetMode(), OnDivergence: r.GetOnDivergence(), Budget: milliseconds(r.GetDowntimeBudgetMs()),
 		Bandwidth: r.GetBandwidth(), Timeout: milliseconds(r.GetTimeoutMs()), Stall: milliseconds(r.GetStallTimeoutMs()), FilesLast: r.GetFilesLast(), Outlast: r.GetOutlast(),
-		Group: r.GetGroup(), Accept: r.GetAccept(),
+		Group: r.GetGroup(), Accept: r.GetAccept(), Handover: r.GetHandover(),
 	}
 }
 

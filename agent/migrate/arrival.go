@@ -30,13 +30,14 @@ type Arrivals struct {
 // arrival is one incoming move. Its decide.Target makes all decisions.
 type arrival struct {
 	Config
-	dest     Destination
-	plan     Plan
-	lifetime context.Context //nolint:containedctx // the agent's; work ends a grace period later
-	work     context.Context //nolint:containedctx // see above
-	driver   *driver
-	target   *decide.Target
-	leave    func() // removes it from the open moves
+	dest      Destination
+	plan      Plan
+	lifetime  context.Context //nolint:containedctx // the agent's; work ends a grace period later
+	work      context.Context //nolint:containedctx // see above
+	driver    *driver
+	target    *decide.Target
+	leave     func() // removes it from the open moves
+	accompany func() // is called when it has taken the pod
 
 	mu            lock // shared while receiving, exclusive while a step runs
 	restore       Restore
@@ -45,6 +46,8 @@ type arrival struct {
 	stopReceiving context.CancelFunc
 	ended         chan struct{} // closed when the move has no work left
 	earlier       bool          // an earlier agent started it
+	prepared      chan struct{} // gets a signal when Readied is answered
+	hasTaken      atomic.Bool   // Restore is recorded
 	readied       atomic.Bool   // the source was told that it may freeze the pod
 
 	stateMu   sync.Mutex
@@ -59,6 +62,7 @@ func (a *Arrivals) newArrival(p Plan, t *decide.Target) *arrival {
 	x := &arrival{
 		Config: a.Config, dest: a.dest, plan: p, lifetime: a.lifetime, work: a.work, target: t,
 		mu: newLock(), inbound: newInbound(), ended: make(chan struct{}), report: func(Milestone) {},
+		prepared: make(chan struct{}, 1), accompany: func() { a.accompany(p.Group) },
 	}
 	x.over, x.stopReceiving = context.WithCancel(a.lifetime)
 	x.driver = newDriver(a.Config, p, AsTarget, t, x)
@@ -228,7 +232,7 @@ func (a *Arrivals) authorise(ctx context.Context, peer string, p Plan) (Plan, er
 		move, err := verifiedMove(v, p, pod)
 		return Plan{
 			ID: m.ID, Pod: pod, Source: m.Source, Target: m.Target, Mode: p.Mode, Terms: p.Terms, After: p.After, Standby: p.Standby, Chunks: p.Chunks,
-			Unconfining: p.Unconfining, Group: m.Group, Kubernetes: move,
+			Unconfining: p.Unconfining, Group: m.Group, Armable: m.Armable, Processes: p.Processes, Kubernetes: move,
 		}, true, err
 	})
 }

@@ -14,7 +14,9 @@ func (d *driver) carryOut(a decide.Action) (known event, ok bool) {
 	d.handler.decided(a)
 	switch a := a.(type) {
 	case decide.Record:
-		return d.record(a.Step)
+		return d.record(a.Step, d.write)
+	case decide.Note:
+		return d.record(a.Step, d.note)
 	case decide.Do:
 		d.do(a.Step)
 	case decide.Stop:
@@ -25,10 +27,12 @@ func (d *driver) carryOut(a decide.Action) (known event, ok bool) {
 	case decide.SetTimer:
 		d.setTimer(a.Timer, a.After)
 	case decide.RemoveJournal:
+		d.removeNotes()
 		_ = retry(d.work, d.journal.Remove, func(err error) {
 			d.Log.Error("could not remove the journal of a move", "move", d.plan.ID, "err", err)
 		})
 	case decide.SetAside:
+		d.removeNotes()
 		_ = retry(d.work, d.journal.SetAside, func(err error) {
 			d.Log.Error("could not keep the journal of a move for a retry", "move", d.plan.ID, "err", err)
 		})
@@ -57,8 +61,8 @@ func (d *driver) start(f func() event) {
 	})
 }
 
-func (d *driver) record(s decide.Step) (known event, ok bool) {
-	if err := d.write(s); err != nil {
+func (d *driver) record(s decide.Step, write func(decide.Step) error) (known event, ok bool) {
+	if err := write(s); err != nil {
 		return event{in: decide.RecordFailed{Step: s, Why: err.Error()}, err: err}, true
 	}
 	recorded := event{in: decide.Recorded{Step: s}}
@@ -82,13 +86,32 @@ func (d *driver) recordAhead(s decide.Step) {
 
 // write records a step, and creates the journal if needed.
 func (d *driver) write(s decide.Step) (err error) {
-	if d.journal == nil {
-		if d.journal, err = createJournal(d.Journals, d.role, d.plan); err == nil {
-			d.removeRetried()
-		}
+	if d.journal != nil {
+		return d.journal.Begin(string(s))
+	}
+	if err = d.Notes.create(d.plan, d.role); err == nil {
+		d.journal, err = createJournal(d.Journals, d.role, d.plan)
+	}
+	if err != nil {
+		d.removeNotes()
 		return err
 	}
-	return d.journal.Begin(string(s))
+	d.removeRetried()
+	return nil
+}
+
+// note records a step without waiting for the disk. If that fails, as after a reboot, the journal takes it.
+func (d *driver) note(s decide.Step) error {
+	if d.Notes.keeps(d.plan) && d.Notes.add(d.plan, d.role, s) == nil {
+		return nil
+	}
+	return d.write(s)
+}
+
+func (d *driver) removeNotes() {
+	if err := d.Notes.remove(d.plan, d.role); err != nil {
+		d.Log.Warn("could not remove the notes of a move", "move", d.plan.ID, "err", err)
+	}
 }
 
 func (d *driver) do(s decide.Step) {
@@ -131,6 +154,10 @@ func stamped(c state.Command) state.Command {
 	if r, ok := c.(state.Return); ok && r.Ran {
 		r.At = time.Now()
 		return r
+	}
+	if disarm, ok := c.(state.Disarm); ok {
+		disarm.At = time.Now()
+		return disarm
 	}
 	return c
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,6 +19,7 @@ import (
 type Config struct {
 	Node     string // this node
 	Journals string // directory of its journals
+	Notes    Notes
 	Ledger   Ledger
 	Leases   Leases // nil means that the node never has a lease, and runs no pod that needs one
 	Log      *slog.Logger
@@ -66,6 +68,7 @@ type Departure struct {
 	waitingFor  string            // the other members, as last shown
 	cutover     Cutover
 	dump        Dump
+	manifest    Manifest
 	milestones  Milestones
 	dumping     sync.WaitGroup
 	listening   sync.WaitGroup
@@ -126,6 +129,7 @@ func (d *Departure) Run(lifetime, ctx context.Context) (Report, error) {
 	d.lifetime, d.moveCtx = lifetime, ctx
 	d.begun = time.Now()
 	d.sentBefore = d.target.Sent()
+	d.plan.Armable = d.armable(d.plan)
 	d.driver = newDriver(d.Config, d.plan, AsSource, decide.NewSource(d.plan.move()), d)
 	cancel := func() {
 		why := d.whyEnded()
@@ -170,7 +174,7 @@ func (d *Departure) do(ctx context.Context, s decide.Step) error {
 	if s == decide.Preflight {
 		d.drillPoint(ctx, string(s))
 	}
-	for _, row := range pipeline() {
+	for _, row := range append(pipeline(), step{decide.Handover, (*Departure).handOver}) {
 		if row.Step != s {
 			continue
 		}
@@ -263,7 +267,7 @@ func (d *Departure) retire(ctx context.Context) error {
 
 // listen passes the target's milestones to the machine, until there are no more.
 func (d *Departure) listen() {
-	for runs := false; ; {
+	for runs, awaited := false, []string{Activated, d.lastMilestone()}; len(awaited) > 0; {
 		m, err := d.milestones.Next()
 		switch {
 		case err != nil:
@@ -280,13 +284,11 @@ func (d *Departure) listen() {
 			runs, d.downtime = true, time.Since(d.frozen)-d.target.RTT()/2
 		}
 		d.driver.post(event{in: decide.Reached{Milestone: decide.Milestone(m.Name)}})
-		if m.Name == d.lastMilestone() {
-			return
-		}
+		awaited = slices.DeleteFunc(awaited, func(name string) bool { return name == m.Name })
 	}
 }
 
-// lastMilestone returns the last milestone that the target will report.
+// lastMilestone returns the last milestone of the pod's way at the target.
 func (d *Departure) lastMilestone() string {
 	if d.plan.memory().Behind {
 		return Paged

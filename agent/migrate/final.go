@@ -84,11 +84,11 @@ func (d *Departure) freeze(ctx context.Context) error {
 	return nil
 }
 
-// awaitReady lets the pod keep running until CRIU has started at the target. It doesn't wait in post-copy, where no
-// round would catch up with what the pod writes meanwhile.
+// awaitReady lets the pod keep running until CRIU has started at the target. In post-copy no round catches up with what
+// the pod writes meanwhile, so there it only waits for a target that may have to arm the move.
 func (d *Departure) awaitReady(ctx context.Context) error {
 	d.readying = begin(ctx, func(ctx context.Context) (any, error) { return nil, d.target.Ready(ctx, d.plan) })
-	if d.postCopy {
+	if d.postCopy && !d.plan.Armable {
 		return nil
 	}
 	_, err := d.readying.wait(ctx)
@@ -132,11 +132,10 @@ func (d *Departure) final(ctx context.Context) error {
 	if d.moveCtx.Err() != nil { // last chance: after this the target continues by itself
 		return d.whyEnded()
 	}
-	d.milestones, err = d.target.Restore(ctx, d.plan, manifest)
-	if err == nil {
-		d.listening.Go(d.listen)
+	if d.manifest = manifest; d.plan.Armable { // the machine notes the hand-over first
+		return nil
 	}
-	return err
+	return d.handOver(ctx)
 }
 
 func (d *Departure) dumpAndSend(lifetime context.Context) (m Manifest, err error) {

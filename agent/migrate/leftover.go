@@ -90,7 +90,7 @@ func (l Leftover) Settle(lifetime context.Context, c Config, s Source) (next *Pl
 	outcome, again := decide.Stayed, !l.aside.IsZero() && time.Since(l.aside) < decide.Abandoned
 	switch {
 	case l.aside.IsZero():
-		d := newDriver(c, l.Plan, AsSource, decide.RecoverSource(l.Plan.move(), l.journal.steps()), recovery{s, l.Plan})
+		d := newDriver(c, l.Plan, AsSource, decide.RecoverSource(l.Plan.move(), append(l.journal.steps(), c.Notes.steps(l.Plan, AsSource)...)), recovery{s, l.Plan})
 		d.journal = l.journal
 		end, err := d.run(lifetime, lifetime)
 		if err != nil {

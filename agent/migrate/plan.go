@@ -37,6 +37,7 @@ type Terms struct {
 	Timeout      time.Duration   `json:"timeout,omitzero"`         // from the start of the move to its point of no return
 	Stall        time.Duration   `json:"stall_timeout,omitzero"`   // how long sending may make no progress, before the point of no return
 	FilesLast    bool            `json:"files_last,omitempty"`     // send the pod's files only while it is frozen
+	Handover     Handover        `json:"handover,omitempty"`
 	// Insists says that a mode or a downtime budget was requested explicitly. The move is then refused instead of
 	// falling back to stop-copy.
 	Insists bool `json:"insists,omitempty"`
@@ -78,6 +79,9 @@ type Plan struct {
 	Preserves preserve.Set `json:"preserves,omitempty"`
 	// Unconfining names the AppArmor profiles of the pod that confine nothing, so the target need not have them. Preflight sets it.
 	Unconfining []string `json:"unconfining,omitempty"`
+	// Armable is as in [state.Reserve]. Processes is how many the pod had at preflight.
+	Armable   bool `json:"armable,omitempty"`
+	Processes int  `json:"processes,omitempty"`
 	// Kubernetes describes the move of a kubelet's pod. It is nil for any other.
 	Kubernetes *kube.Move `json:"kubernetes,omitempty"`
 }
@@ -118,7 +122,7 @@ func (p Plan) Epoch() uint64 { return p.Pod.Epoch + 1 }
 func (p Plan) move() decide.Move {
 	return decide.Move{
 		ID: p.ID, Pod: p.Pod.Name, UID: p.Pod.UID, Epoch: p.Epoch(), Source: p.Source, Target: p.Target, Leased: p.Pod.NeedsLease(),
-		Group: p.Group, Memory: p.memory(), Last: p.Again == maxRetries || p.Kubernetes != nil, // its objects may have changed
+		Group: p.Group, Armable: p.Armable, Memory: p.memory(), Last: p.Again == maxRetries || p.Kubernetes != nil, // its objects may have changed
 	}
 }
 
@@ -158,8 +162,8 @@ type File struct {
 	Digest state.Digest `json:"digest"`
 }
 
-// Milestone is progress that the target reports during a take-over. Restored and Activated come in either order, since
-// the mesh commits while CRIU restores.
+// Milestone is progress that the target reports during a take-over. Activated may come at any point, since the mesh
+// commits while CRIU restores, and the pod of an armed move does not wait for it.
 type Milestone struct {
 	Name  string `json:"name"`
 	Error string `json:"error,omitempty"` // with Failed: what went wrong

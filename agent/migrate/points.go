@@ -7,8 +7,9 @@ import "context"
 const (
 	seized   = "seized"   // at the source: CRIU has seized the processes, but dumped no socket
 	dumped   = "dumped"   // at the source: the images are complete
+	arm      = "arm"      // at the target: CRIU is ready, and the pod still runs at the source
 	gate     = "gate"     // at the target: everything is restored and waiting
-	resume   = "resume"   // at the target: Activate has won, but the pod does not run yet
+	resume   = "resume"   // at the target: Activate or Arm has won, but the pod does not run yet
 	complete = "complete" // at the target: the pod runs, but the mesh has not recorded that
 )
 

@@ -319,6 +319,7 @@ func (d *Departure) preflight(ctx context.Context) error {
 	if d.plan.Mode != StopCopy {
 		d.plan.Omissions = d.offer.Omissions
 	}
+	d.plan.Processes = ahead.Facts.Processes
 	d.plan.Chunks, d.plan.Terms.Restart = d.offer.Chunks, ahead.Plan.Terms.Restart
 	d.plan.Preserves = ahead.Facts.Host.Preserves.Intersect(d.offer.Preserves)
 	d.plan.Standby, d.plan.Unconfining = "", ahead.Facts.profiles(false)

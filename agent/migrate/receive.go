@@ -132,16 +132,6 @@ func (a *Arrivals) Image(ctx context.Context, peer, id, name string, r io.ReadCl
 	return nil
 }
 
-// Ready is [Destination.Ready].
-func (a *Arrivals) Ready(ctx context.Context, peer, id string) error {
-	x, err := a.find(peer, id)
-	if err == nil {
-		a.dest.Ready(ctx, x.plan)
-		x.readied.Store(true)
-	}
-	return err
-}
-
 // Lost reports that a stream of an incoming move broke between two items, so that a take-over stops waiting for more.
 func (a *Arrivals) Lost(peer, id string, why error) {
 	if x, err := a.find(peer, id); err == nil {

@@ -38,7 +38,7 @@ func (recovery) fired(t decide.Timer) decide.Input        { return decide.Fired{
 func (a *Arrivals) Recover() error {
 	journals, err := openJournals(a.Journals, AsTarget)
 	for _, j := range journals {
-		x := a.newArrival(j.Plan, decide.RecoverTarget(j.Plan.move(), j.steps()))
+		x := a.newArrival(j.Plan, decide.RecoverTarget(j.Plan.move(), append(j.steps(), a.Notes.steps(j.Plan, AsTarget)...)))
 		x.driver.journal, x.earlier = j, true
 		a.mu.Lock()
 		a.open[j.Plan.ID] = x

@@ -13,14 +13,16 @@ import (
 // restoreTimeout limits a restore, so that one that hangs doesn't hold the pod forever. 100 GB take two minutes.
 const restoreTimeout = 10 * time.Minute
 
-// TakeOver restores the pod from the received data and resumes it once Activate has won. It calls report for each
+// TakeOver restores the pod from the received data and resumes it once Activate or Arm has won. It calls report for each
 // milestone; report must not block. The take-over continues even if the request that started it ends.
 func (a *Arrivals) TakeOver(peer, id string, m Manifest, report func(Milestone)) error {
 	x, err := a.find(peer, id)
 	if err != nil {
 		return err
 	}
-	x.driver.post(event{ahead: decide.Restore}) // the pod is frozen, and the last of its data is in transit
+	if !x.plan.Armable { // otherwise Ready has announced it
+		x.driver.post(event{ahead: decide.Restore}) // the pod is frozen, and the last of its data is in transit
+	}
 	if err := x.driver.operation("await data", func() error { return x.inbound.wait(a.lifetime, m) }); err != nil {
 		return err // the source aborts
 	}
@@ -80,6 +82,10 @@ func (x *arrival) prepare(ctx context.Context) error {
 
 // handled implements handler. It updates whether data is accepted, and answers the requests that wait for Prepare.
 func (x *arrival) handled(in decide.Input) {
+	if in == (decide.Recorded{Step: decide.Restore}) {
+		x.hasTaken.Store(true)
+		x.accompany()
+	}
 	x.stateMu.Lock()
 	defer x.stateMu.Unlock()
 	x.accepting = x.target.Takes()
@@ -120,6 +126,15 @@ func (x *arrival) decided(a decide.Action) {
 	if !ok {
 		return
 	}
+	if t.Milestone == decide.Prepared || t.Milestone == decide.GaveUp {
+		select {
+		case x.prepared <- struct{}{}:
+		default:
+		}
+	}
+	if t.Milestone == decide.Prepared {
+		return
+	}
 	if t.Milestone == decide.GaveUp {
 		x.Log.Error("could not take a pod over", "move", x.plan.ID, "pod", x.plan.Pod.Name, "err", t.Why)
 	}
@@ -144,6 +159,8 @@ func (x *arrival) proposing(ctx context.Context, c state.Command) {
 	switch c.(type) {
 	case state.Activate, state.AdvanceMember:
 		x.reach(ctx, x.plan, AsTarget, string(decide.Activate))
+	case state.Arm:
+		x.reach(ctx, x.plan, AsTarget, arm)
 	case state.Complete:
 		x.reach(ctx, x.plan, AsTarget, complete)
 	}

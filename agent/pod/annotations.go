@@ -28,6 +28,9 @@ const (
 // reject it, and with it the pod.
 const fileIdentityKey = "storage." + keyPrefix + "file-identity"
 
+// handoverKey says whether the pod may resume before its move is committed. It is outside keyPrefix for the same reason.
+const handoverKey = "move." + keyPrefix + "handover"
+
 // maxBudget is the largest downtime budget that makes sense.
 const maxBudget = time.Hour
 
@@ -57,6 +60,7 @@ func annotationChecks() map[string]func(value string) string {
 		familyKey:       checkOneOf(string(state.IPv4), string(state.IPv6)),
 		fileIdentityKey: checkOneOf("keep", "off"),
 		modeKey:         checkOneOf("stop-copy", "pre-copy", "post-copy", "hybrid"),
+		handoverKey:     checkOneOf("auto", "early", "committed"),
 		divergenceKey:   checkOneOf("throttle", "freeze", "hybrid", "fail"),
 		budgetKey: func(value string) string {
 			if d, err := time.ParseDuration(value); err != nil || d <= 0 || d > maxBudget {
@@ -93,6 +97,7 @@ func checkOneOf(values ...string) func(string) string {
 // Moving holds a pod's preferences for its moves. A zero field means no preference.
 type Moving struct {
 	Mode, OnDivergence string
+	Handover           string
 	Budget             time.Duration // how long the transfer may take while the pod is frozen
 	Accept             string        // the findings that don't refuse a move, separated by commas
 }
@@ -100,7 +105,8 @@ type Moving struct {
 // Moving returns the move preferences from the pod's annotations.
 func (m *Manifest) Moving() Moving {
 	budget, _ := time.ParseDuration(m.pod.Annotations[budgetKey]) // absent, or already validated
-	return Moving{Mode: m.pod.Annotations[modeKey], OnDivergence: m.pod.Annotations[divergenceKey], Budget: budget, Accept: m.pod.Annotations[preserve.AcceptAnnotation]}
+	all := m.pod.Annotations
+	return Moving{Mode: all[modeKey], OnDivergence: all[divergenceKey], Handover: all[handoverKey], Budget: budget, Accept: all[preserve.AcceptAnnotation]}
 }
 
 // FileIdentity returns "keep", "off", or "" if the annotations leave the choice to drover.

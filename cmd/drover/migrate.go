@@ -95,13 +95,14 @@ drover.dev/on-divergence and drover.dev/downtime-budget, which override the defa
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only check the move and estimate its cost")
 	cmd.Flags().StringVar(&o.Mode, "mode", "", "migration `mode`: stop-copy, pre-copy, post-copy or hybrid (default: the pod's annotation, or "+string(migrate.DefaultMode)+")")
 	cmd.Flags().StringVar(&o.OnDivergence, "on-divergence", "", "`action` if the pod dirties memory faster than the link sends it: throttle, freeze, hybrid or fail (default: the pod's annotation, or throttle)")
+	cmd.Flags().StringVar(&o.Handover, "handover", "", "`order` of the hand-over: early resumes the pod without waiting for the servers, committed waits for them (default: the pod's annotation, or auto)")
 	cmd.Flags().DurationVar(&o.Budget, "downtime-budget", 0, "target `duration` of the final memory transfer, while the pod is paused (default: the pod's annotation, or 100ms)")
 	cmd.Flags().StringVar(&bandwidth, "bandwidth", "", "`rate` limit, such as 50mbit; also applies while the pod is paused")
 	cmd.Flags().DurationVar(&o.Timeout, "timeout", 0, "roll back after this `duration`, unless past the point of no return")
 	cmd.Flags().DurationVar(&o.Stall, "stall-timeout", 0, "roll back if nothing could be sent for this `duration` (default: 2m if the link is down, otherwise never)")
 	cmd.Flags().StringSliceVar(&accept, "accept", nil, "move despite the findings with these `names`, besides those in the annotation move.drover.dev/accept")
 	cmd.Flags().BoolVar(&restart, "restart", false, "stop the pod, and start it at the target with its files")
-	for _, live := range []string{"selector", "dry-run", "mode", "on-divergence", "downtime-budget", "bandwidth", "timeout", "stall-timeout", "accept"} {
+	for _, live := range []string{"selector", "dry-run", "mode", "on-divergence", "handover", "downtime-budget", "bandwidth", "timeout", "stall-timeout", "accept"} {
 		cmd.MarkFlagsMutuallyExclusive("restart", live)
 	}
 	_ = cmd.MarkFlagRequired("to") // fails only if the flag is undefined

@@ -60,7 +60,7 @@ func runAll(m *testing.M) (code int, err error) {
 		benchName, alarmName, lossyName, followName, shotName, shortName, longName, initName, rebootName, emptyName, powerName, absentName, localName,
 		leftName, readerName, updateName, offlineName, aloneName, quotaName, standbyName, sqliteName, exampleName,
 		natPairsName, natTroubleName, natShownName, natBootName, natRefusedName, natJoinName, natFirstName, natRestoreName, natShareName, natLaterName,
-		natDrillName, natNarrowName, natSilentName, firewalldName, vpnName,
+		natDrillName, natNarrowName, natSilentName, farName, farStrictName, earlyLostName, firewalldName, vpnName,
 	}, meshNames...)
 	before, err := lab.Snapshot(labs...)
 	if err != nil {
@@ -157,6 +157,9 @@ var (
 	natDrillName   = testlab.Name("natcut")
 	natNarrowName  = testlab.Name("narrow")
 	natSilentName  = testlab.Name("silent")
+	farName        = testlab.Name("far")
+	farStrictName  = testlab.Name("farst")
+	earlyLostName  = testlab.Name("early")
 	vpnName        = testlab.Name("vpn")
 )
 

@@ -84,6 +84,9 @@ func ownLab(t *testing.T, o lab.Options) *mesh {
 	l, err := lab.Up(t.Context(), o, func(string) {})
 	require.NoError(t, err)
 	m := &mesh{Lab: l}
+	if o.Strict {
+		m.server = l.Sites()[len(l.Sites())-1].Name
+	}
 	t.Cleanup(func() {
 		if t.Failed() {
 			m.keepLogs()

@@ -50,7 +50,9 @@ type MigrateRequest struct {
 	// The ID of the committed group that the move joins. Only the agent that coordinates the group sets it.
 	Group string `protobuf:"bytes,13,opt,name=group,proto3" json:"group,omitempty"`
 	// The names of the refusals that the caller accepts, separated by commas.
-	Accept        string `protobuf:"bytes,14,opt,name=accept,proto3" json:"accept,omitempty"`
+	Accept string `protobuf:"bytes,14,opt,name=accept,proto3" json:"accept,omitempty"`
+	// Whether the pod may resume before the mesh has committed the move: auto, early or committed.
+	Handover      string `protobuf:"bytes,15,opt,name=handover,proto3" json:"handover,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -179,6 +181,13 @@ func (x *MigrateRequest) GetGroup() string {
 func (x *MigrateRequest) GetAccept() string {
 	if x != nil {
 		return x.Accept
+	}
+	return ""
+}
+
+func (x *MigrateRequest) GetHandover() string {
+	if x != nil {
+		return x.Handover
 	}
 	return ""
 }
@@ -1567,7 +1576,7 @@ var File_migrations_proto protoreflect.FileDescriptor
 
 const file_migrations_proto_rawDesc = "" +
 	"\n" +
-	"\x10migrations.proto\x12\tdrover.v1\x1a\verror.proto\"\x98\x03\n" +
+	"\x10migrations.proto\x12\tdrover.v1\x1a\verror.proto\"\xb4\x03\n" +
 	"\x0eMigrateRequest\x12\x10\n" +
 	"\x03pod\x18\x01 \x01(\tR\x03pod\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\tR\x02to\x12\x17\n" +
@@ -1585,7 +1594,8 @@ const file_migrations_proto_rawDesc = "" +
 	"\aoutlast\x18\v \x01(\bR\aoutlast\x12\x16\n" +
 	"\x06follow\x18\f \x01(\bR\x06follow\x12\x14\n" +
 	"\x05group\x18\r \x01(\tR\x05group\x12\x16\n" +
-	"\x06accept\x18\x0e \x01(\tR\x06accept\"\xf1\x01\n" +
+	"\x06accept\x18\x0e \x01(\tR\x06accept\x12\x1a\n" +
+	"\bhandover\x18\x0f \x01(\tR\bhandover\"\xf1\x01\n" +
 	"\x0fMigrateResponse\x127\n" +
 	"\astarted\x18\x01 \x01(\v2\x1b.drover.v1.MigrationStartedH\x00R\astarted\x121\n" +
 	"\x05event\x18\x02 \x01(\v2\x19.drover.v1.MigrationEventH\x00R\x05event\x124\n" +

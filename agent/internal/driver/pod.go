@@ -37,6 +37,7 @@ type Info struct {
 // Settings are the parts of a manifest that affect a move. Zero values leave the choice to the caller.
 type Settings struct {
 	Mode, OnDivergence string
+	Handover           string
 	Budget             time.Duration // the downtime budget
 	FileIdentity       string        // see package identity
 	Accept             preserve.Accepted

@@ -37,6 +37,7 @@ const (
 // The directories under the run directory. Their contents are useless after a reboot.
 const (
 	MovesDir  = "moves"    // ID: CRIU images and work files
+	NotesDir  = "notes"    // ID.ROLE: the steps that a move has taken during its pause
 	ChainsDir = "standbys" // UID: standby state saved for the next agent
 	FenceDir  = "fence"    // sockets of fence processes
 )
@@ -65,7 +66,7 @@ func (n *Node) RunPath(elem ...string) string { return filepath.Join(n.RunDir, f
 // MakeDirs creates the directories that other packages expect to exist.
 func (n *Node) MakeDirs() error {
 	for _, dir := range []string{
-		n.StateDir, n.RunDir, n.RunPath(MovesDir), n.RunPath(ChainsDir),
+		n.StateDir, n.RunDir, n.RunPath(MovesDir), n.RunPath(NotesDir), n.RunPath(ChainsDir),
 		n.StatePath(EmptyDirs), n.StatePath(NamedVolumes), n.StatePath(CacheDir), n.StatePath(ReplicasDir), n.StatePath(CopiesDir),
 		n.StatePath(OfflineDir), n.StatePath(RestartsDir),
 	} {

@@ -2,6 +2,8 @@ package pipeline
 
 import (
 	"context"
+	"os"
+	"strings"
 
 	"github.com/drover-mesh/drover/agent/internal/custody"
 	"github.com/drover-mesh/drover/agent/internal/drills"
@@ -54,7 +56,7 @@ func New(
 ) (f Feature) {
 	n, stores := env.Node, host.Stores
 	f.Config = migrate.Config{
-		Node: n.Name, Journals: n.StatePath(node.JournalsDir), Ledger: m.Quorum, Leases: cluster.Leases{Quorum: m.Quorum},
+		Node: n.Name, Journals: n.StatePath(node.JournalsDir), Notes: notesOf(n), Ledger: m.Quorum, Leases: cluster.Leases{Quorum: m.Quorum},
 		Reach: drill.Reach, ReachPod: drill.Service.Reach, ObserveArrival: record.Tracer.ObserveArrival, Log: env.LogFor("migrate"),
 	}
 	checker := &admission.Checker{
@@ -89,4 +91,13 @@ func New(
 		}
 	})
 	return f
+}
+
+// notesOf returns none if a reboot could not be noticed.
+func notesOf(n *node.Node) migrate.Notes {
+	boot, err := os.ReadFile(node.BootIDFile)
+	if err != nil {
+		return migrate.Notes{}
+	}
+	return migrate.Notes{Dir: n.RunPath(node.NotesDir), Boot: strings.TrimSpace(string(boot))}
 }

@@ -254,7 +254,8 @@ func (f *Enforcer) renewEgress(end fence.Instant) error {
 	v := f.leases.View()
 	var devices []string
 	for uid := range f.fenced {
-		if s, known := v.PodByUID(uid); !known || s.Node == f.node && !f.pods.Stale(s) {
+		s, known := v.PodByUID(uid)
+		if move, _ := v.Migration(s.Migration); !known || s.Node == f.node && !f.pods.Stale(s) || move.MayRunAtTarget() && move.Target == f.node {
 			devices = append(devices, route.DeviceOf(uid))
 		}
 	}

@@ -73,7 +73,7 @@ func (*Driver) Settings(p state.Pod) (driver.Settings, error) {
 	}
 	moving := m.Moving()
 	s := driver.Settings{
-		Mode: moving.Mode, OnDivergence: moving.OnDivergence, Budget: moving.Budget, Accept: preserve.Accepted(moving.Accept),
+		Mode: moving.Mode, OnDivergence: moving.OnDivergence, Handover: moving.Handover, Budget: moving.Budget, Accept: preserve.Accepted(moving.Accept),
 		FileIdentity: m.FileIdentity(), MemoryLimits: map[string]int64{},
 	}
 	for _, c := range m.Containers() {

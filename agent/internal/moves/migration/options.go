@@ -26,6 +26,7 @@ func options(manifests driver.Manifests, p state.Pod, o api.MoveOptions) (migrat
 	mode := migrate.Mode(cmp.Or(o.Mode, settings.Mode, string(migrate.DefaultMode)))
 	terms := migrate.Terms{
 		OnDivergence: converge.Answer(cmp.Or(o.OnDivergence, settings.OnDivergence)),
+		Handover:     migrate.Handover(cmp.Or(o.Handover, settings.Handover)),
 		Budget:       cmp.Or(o.Budget, settings.Budget), Bandwidth: o.Bandwidth, Timeout: o.Timeout, Stall: o.Stall, FilesLast: o.FilesLast,
 	}
 	accepted := settings.Accept.With(preserve.Accepted(o.Accept))
@@ -37,6 +38,9 @@ func options(manifests driver.Manifests, p state.Pod, o api.MoveOptions) (migrat
 	}
 	if all := converge.Answers(); terms.OnDivergence != "" && !slices.Contains(all, terms.OnDivergence) {
 		refused.Violations = append(refused.Violations, api.Violation{Field: "on-divergence", Why: notOneOf(terms.OnDivergence, all)})
+	}
+	if all := migrate.Handovers(); terms.Handover != "" && !slices.Contains(all, terms.Handover) {
+		refused.Violations = append(refused.Violations, api.Violation{Field: "handover", Why: notOneOf(terms.Handover, all)})
 	}
 	if why := accepted.Check(); why != "" {
 		refused.Violations = append(refused.Violations, api.Violation{Field: "accept", Why: why})

@@ -1,0 +1,116 @@
+package migrate
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/drover-mesh/drover/agent/migrate/decide"
+	"github.com/drover-mesh/drover/state"
+)
+
+// Handover says whether the pod may resume at the target before the mesh has committed the move. See [state.Arm].
+type Handover string
+
+// The kinds of hand-overs.
+const (
+	HandoverAuto      Handover = "auto"      // early if the commit would take longer than the restore; the default
+	HandoverEarly     Handover = "early"     // wherever that is possible
+	HandoverCommitted Handover = "committed" // never
+)
+
+// Handovers returns all kinds.
+func Handovers() []Handover { return []Handover{HandoverAuto, HandoverEarly, HandoverCommitted} }
+
+const (
+	// armTimeout is how long the pod keeps running while its target waits for Arm. Then the move goes on without it.
+	armTimeout = 15 * time.Second
+	// A restore takes at least about restoreBase, and restorePerProcess more for each process.
+	restoreBase       = 20 * time.Millisecond
+	restorePerProcess = 4 * time.Millisecond
+)
+
+// A Syncer is a [Ledger] that can catch up with the mesh, which takes as long as a commit.
+type Syncer interface {
+	Sync(ctx context.Context) error
+}
+
+// armable reports whether a move from this node can be.
+func (c Config) armable(p Plan) bool {
+	return c.Notes.Dir != "" && p.Kubernetes == nil && c.Ledger.View().FeatureLevel() >= state.LevelHandover
+}
+
+// handOver tells the target what it must have. From here on the target continues by itself.
+func (d *Departure) handOver(ctx context.Context) (err error) {
+	if d.milestones, err = d.target.Restore(ctx, d.plan, d.manifest); err == nil {
+		d.listening.Go(d.listen)
+	}
+	return err
+}
+
+// Ready is [Destination.Ready]. It then arms the move, if that shortens the pause.
+func (a *Arrivals) Ready(ctx context.Context, peer, id string) error {
+	x, err := a.find(peer, id)
+	if err != nil {
+		return err
+	}
+	defer x.readied.Store(true)
+	wanted := begin(ctx, func(ctx context.Context) (bool, error) { return a.shouldArm(ctx, x.plan), nil })
+	defer wanted.end()
+	a.dest.Ready(ctx, x.plan)
+	arm, err := wanted.wait(ctx)
+	if err != nil || !x.plan.Armable {
+		return err
+	}
+	x.driver.post(event{in: decide.Readied{Arm: arm}})
+	timeout := time.NewTimer(armTimeout)
+	defer timeout.Stop()
+	select {
+	case <-x.prepared:
+	case <-x.over.Done():
+	case <-ctx.Done():
+	case <-timeout.C:
+	}
+	return nil
+}
+
+// shouldArm takes no longer than a restore.
+func (a *Arrivals) shouldArm(ctx context.Context, p Plan) bool {
+	v := a.Ledger.View()
+	record, _ := v.Migration(p.ID)
+	refuses := func(x *arrival) bool { return x.plan.Terms.Handover == HandoverCommitted }
+	if !p.Armable || !v.CanArm(record) || p.Terms.Handover == HandoverCommitted || slices.ContainsFunc(a.members(p.Group), refuses) {
+		return false
+	}
+	mesh, timed := a.Ledger.(Syncer)
+	if p.Terms.Handover == HandoverEarly || !timed {
+		return p.Terms.Handover == HandoverEarly
+	}
+	ctx, cancel := context.WithTimeout(ctx, restoreBase+time.Duration(p.Processes)*restorePerProcess)
+	defer cancel()
+	return mesh.Sync(ctx) != nil
+}
+
+// members returns the arrivals of a group.
+func (a *Arrivals) members(group string) (all []*arrival) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, x := range a.open {
+		if group != "" && x.plan.Group == group {
+			all = append(all, x)
+		}
+	}
+	return all
+}
+
+// accompany tells the members of a group once this node has taken them all. It does not block.
+func (a *Arrivals) accompany(group string) {
+	g, _ := a.Ledger.View().Group(group)
+	members := a.members(group)
+	if len(members) != len(g.Members) || slices.ContainsFunc(members, func(x *arrival) bool { return !x.hasTaken.Load() }) {
+		return
+	}
+	for _, x := range members {
+		a.jobs.Go(func() { x.driver.post(event{in: decide.Accompanied{}}) })
+	}
+}

@@ -1,0 +1,146 @@
+//go:build root
+
+package host
+
+import (
+	"bytes"
+	"context"
+	"net"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/test/lab"
+	"github.com/drover-mesh/drover/test/wan"
+	"github.com/drover-mesh/drover/test/workload"
+)
+
+func TestPauseWaitsForNoServer(t *testing.T) {
+	m := ownLab(t, lab.Options{Name: farName, Sites: 5})
+	m.moveFarFromServers(t, "sin", "syd", "ams", "fra", "nyc")
+}
+
+func TestPauseWaitsForNoServerOfAStrictMesh(t *testing.T) {
+	m := ownLab(t, lab.Options{Name: farStrictName, Sites: 3, Strict: true})
+	m.moveFarFromServers(t, "ams", "fra", "nyc")
+}
+
+// moveFarFromServers moves pods between the plain nodes a and b. A pause that waits for a commit takes at least the servers' round trip.
+func (m *mesh) moveFarFromServers(t *testing.T, a, b string, servers ...string) {
+	t.Helper()
+	const roundTrip = 2 * time.Second
+	admin := m.clients[servers[0]]
+	var counters []*workload.Counter
+	for _, name := range []string{"one", "two"} {
+		manifest := bytes.Replace(workload.Redis, []byte("name: redis"), []byte("name: "+name+"\n  labels: {app: shop}"), 1)
+		pod, err := admin.RunPod(t.Context(), manifest, a)
+		require.NoError(t, err)
+		counter, err := workload.NewCounter(t.Context(), m.Dialer(a), net.JoinHostPort(pod.Address, "6379"))
+		require.NoError(t, err)
+		counter.Start()
+		counters = append(counters, counter)
+	}
+	for _, server := range servers {
+		for _, plain := range []string{a, b} {
+			require.NoError(t, m.WAN().Set(t.Context(), server, plain, wan.Change{Delay: new(roundTrip / 2)}))
+		}
+	}
+	longestPause := func(args ...string) (longest time.Duration) {
+		for _, c := range counters {
+			c.Longest()
+		}
+		t.Log(m.do(t, servers[0], args...))
+		for _, c := range counters {
+			m.requireCounting(t, c)
+			longest = max(longest, c.Longest())
+		}
+		return longest
+	}
+	require.Less(t, longestPause("migrate", "one", "--to", b), roundTrip)
+	require.Greater(t, longestPause("migrate", "two", "--to", b, "--handover", "committed"), roundTrip)
+	require.Less(t, longestPause("migrate", "-l", "app=shop", "--to", a), roundTrip)
+	require.Less(t, longestPause("migrate", "one", "--to", b, "--mode", "post-copy"), roundTrip)
+	require.Less(t, longestPause("node", "drain", a, "--to", b), roundTrip)
+	for _, c := range counters {
+		m.requireUnharmed(t, c)
+	}
+}
+
+// handOverEarly moves the Redis from ams to fra, and calls meanwhile when it answers there. The mesh has not heard of that yet.
+func (m *mesh) handOverEarly(t *testing.T, counter *workload.Counter, meanwhile func()) error {
+	t.Helper()
+	met := m.meet(t, "fra", "target.activate", func() {
+		assert.True(t, waitFor(func() bool {
+			return m.Exec(t.Context(), "fra", "sh", "-c", "test -e /run/drover/moves/*/restore/redis/resumed").Run() == nil
+		}))
+		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		defer cancel()
+		assert.NoError(t, counter.Await(ctx, 5))
+		meanwhile()
+	})
+	_, err := m.clients["nyc"].Migrate(t.Context(), "redis", "fra", api.MoveOptions{Handover: "early"}, &watcher{t: t})
+	require.True(t, met())
+	return err
+}
+
+func TestCutAtAnEarlyHandoverRollsBack(t *testing.T) {
+	m := begin(t)
+	_, counter := m.redis(t, "ams", struckFill)
+	met := m.meet(t, "ams", "source.handover", func() { assert.NoError(t, m.WAN().Cut(t.Context(), "ams", "fra")) })
+	_, err := m.clients["ams"].Migrate(t.Context(), "redis", "fra", api.MoveOptions{Handover: "early"}, &watcher{t: t})
+	require.True(t, met())
+	require.Error(t, err)
+	require.Contains(t, api.AsError(err).Cure, "the pod continues at ams, unchanged")
+	m.requireMovesOn(t, counter, "fra")
+}
+
+func TestPodThatRunsEarlyOutlivesItsLeaseAndBothAgents(t *testing.T) {
+	m := begin(t)
+	pod := m.run(t, "ams", withFailover(workload.Redis))
+	counter, err := workload.NewCounter(t.Context(), m.Dialer(lab.ClientSite), net.JoinHostPort(pod.Address, "6379"))
+	require.NoError(t, err)
+	counter.Start()
+	_ = m.handOverEarly(t, counter, func() { // the caller may lose its connection
+		for start := time.Now(); time.Since(start) < 8*time.Second && !t.Failed(); {
+			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			assert.NoError(t, counter.Await(ctx, 5))
+			cancel()
+		}
+		m.kill(t, "ams", "fra")
+	})
+	require.Equal(t, "fra", m.awaitSettled(t, "redis").Node)
+	m.requireMovesOn(t, counter, "nyc")
+}
+
+func TestTargetIsLostAfterAnEarlyHandover(t *testing.T) {
+	m := ownLab(t, lab.Options{Name: earlyLostName, Drills: true})
+	for name, manifest := range map[string][]byte{"without a policy": workload.Redis, "with a policy": withFailover(workload.Redis)} {
+		t.Log(name)
+		pod := m.run(t, "ams", manifest)
+		counter, err := workload.NewCounter(t.Context(), m.Dialer(lab.ClientSite), net.JoinHostPort(pod.Address, "6379"))
+		require.NoError(t, err)
+		counter.Start()
+		m.requireCounting(t, counter)
+		waits := name == "without a policy"
+		err = m.handOverEarly(t, counter, func() {
+			if assert.NoError(t, m.Crash(t.Context(), "fra")); waits {
+				m.boot(t, "fra")
+			}
+		})
+		require.Error(t, err)
+		require.Contains(t, api.AsError(err).Cure, "fra was lost: the pod continues at ams from its state at the freeze")
+		require.NoError(t, counter.Close())
+		if !waits {
+			m.boot(t, "fra")
+		}
+		m.awaitWhole(t)
+		require.Equal(t, "ams", m.awaitSettled(t, "redis").Node)
+		require.Regexp(t, `^[1-9]`, m.do(t, "ams", "pod", "exec", "redis", "--", "redis-cli", "dbsize"))
+		require.Contains(t, m.do(t, "ams", "pod", "describe", "redis"), "what it did on fra")
+		m.awaitGone(t, "fra", pod.UID)
+		require.NoError(t, m.clients["ams"].RemovePod(t.Context(), "redis"))
+	}
+}
