@@ -33,7 +33,7 @@ func (a *action) do(ctx context.Context) error {
 		return a.moveGroup(ctx)
 	case spec.Move != nil:
 		// The move must outlast this call, since a fault may kill the agent that relays it.
-		moved, err := a.agent().Migrate(ctx, a.pod.Name, a.step.Target, api.MoveOptions{Mode: spec.Move.Mode, Outlast: true}, moveProgress{a})
+		moved, err := a.agent().Migrate(ctx, a.pod.Name, a.step.Target, api.MoveOptions{Mode: spec.Move.Mode, Handover: spec.Move.Handover, Outlast: true}, moveProgress{a})
 		a.result.PauseMS = moved.DowntimeMS
 		return err
 	case spec.Evacuate != nil:

@@ -39,7 +39,7 @@ func (p *planner) addCompanions(ctx context.Context, s *Step) error {
 }
 
 func (s Step) groupRequest(pod, to string) api.GroupRequest {
-	return api.GroupRequest{Pods: append([]string{pod}, s.With...), To: to, Options: api.MoveOptions{Mode: s.spec.Move.Mode}}
+	return api.GroupRequest{Pods: append([]string{pod}, s.With...), To: to, Options: api.MoveOptions{Mode: s.spec.Move.Mode, Handover: s.spec.Move.Handover}}
 }
 
 // preflight returns the obstacles to moving the pod and its companions to a node.

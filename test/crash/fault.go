@@ -42,6 +42,9 @@ func faults() []fault {
 		if f.policy = s.NeedsFailover; f.policy || first.Process == scenario.CRIU {
 			f.only = first.At
 		}
+		if f.policy {
+			f.only = append(f.only, "target.arm", "source.handover", "target.activate")
+		}
 		if first.Kind == scenario.PowerLoss {
 			f.loses = end(first.Node)
 		}
@@ -73,7 +76,10 @@ func (c testCase) drill(to string, long bool) scenario.Scenario {
 		s.Allow = []scenario.Risk{scenario.StateLoss}
 	}
 	step := s.Steps[0]
-	step.Move.To = to
+	step.Move.To, step.Move.Handover = to, "committed"
+	if c.early {
+		step.Move.Handover = "early"
+	}
 	for i, f := range step.Faults {
 		step.Faults[i].At = []string{string(c.point)}
 		if long && (f.Kind == scenario.Partition || f.Kind == scenario.PowerLoss) {

@@ -128,7 +128,7 @@ func (t *trial) settled(ctx context.Context) (pod api.Pod, err error) {
 // leftOfMoves says which site has journals or images of a move.
 func (g *ground) leftOfMoves() string {
 	for _, s := range g.Sites() {
-		for _, dir := range []string{"/var/lib/drover/moves", "/run/drover/moves"} {
+		for _, dir := range []string{"/var/lib/drover/moves", "/run/drover/moves", "/run/drover/notes"} {
 			path, err := g.Path(s.Name, dir)
 			if err != nil {
 				return err.Error()

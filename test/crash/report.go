@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -146,14 +147,10 @@ func printTable(out io.Writer, results []result) {
 	for _, f := range faults() {
 		fmt.Fprint(w, "\t", strings.ToUpper(f.name))
 	}
-	for _, p := range points() {
-		fmt.Fprint(w, "\n", p)
-		for _, f := range faults() {
-			cell, ok := cells[testCase{p, f}.name()]
-			if !ok {
-				cell = "-"
-			}
-			fmt.Fprint(w, "\t", cell)
+	for _, row := range rows() {
+		fmt.Fprint(w, "\n", row.point, row.order())
+		for _, row.fault = range faults() {
+			fmt.Fprint(w, "\t", cmp.Or(cells[row.name()], "-"))
 		}
 	}
 	fmt.Fprint(w, "\n\n")

@@ -19,7 +19,7 @@ const (
 
 // points returns the points of a move, in order.
 func points() (all []point) {
-	for _, p := range scenario.Points() {
+	for _, p := range scenario.AllPoints() {
 		all = append(all, point(p))
 	}
 	return all
@@ -38,9 +38,17 @@ func (p point) from(other point) bool { return p.at() >= other.at() }
 type testCase struct {
 	point point
 	fault fault
+	early bool // the pod does not wait for the activation
 }
 
-func (c testCase) name() string { return string(c.point) + " x " + c.fault.name }
+func (c testCase) name() string { return string(c.point) + " x " + c.fault.name + c.order() }
+
+func (c testCase) order() string {
+	if c.early {
+		return " (early)"
+	}
+	return ""
+}
 
 // survives says whether a host with all that the pod is outlives the fault: the source has it until all has arrived at the
 // target, and its frozen copy is as good until the pod runs there.
@@ -49,15 +57,16 @@ func (c testCase) survives() bool {
 	case source:
 		return c.point.from("target.restore")
 	case target:
-		return !c.point.from("target.release")
+		return !c.point.from("target.release") && (!c.early || c.point != "target.activate")
 	}
 	return true
 }
 
 // mayForget says whether the pod may be told to go on from less than it was, without its connections: it was given up in time, or
-// its target went down when it had recorded that the pod resumes, and nobody can tell whether it did.
+// its target went down when it was free to resume the pod, and nobody can tell whether it did. After an early hand-over,
+// which the source sends when the dump is complete, that is so at once.
 func (c testCase) mayForget() bool {
-	return c.fault.policy || c.fault.loses == target && c.point.from("target.resume")
+	return c.fault.policy || c.fault.loses == target && (c.point.from("target.gate") || c.early && c.point.from("source.dumped"))
 }
 
 // arrives says whether the pod must come to the target all the same: as long as it runs at its source the move waits for its link, and
@@ -66,12 +75,25 @@ func (c testCase) arrives() bool {
 	return slices.Contains([]string{"link-cut", "source-agent", "target-agent"}, c.fault.name) && c.point.from("source.reserve") && !c.point.from("source.freeze")
 }
 
+// rows returns the cases without their faults. An early hand-over has rows only where the two orders differ.
+func rows() (all []testCase) {
+	for _, p := range points() {
+		if p != "target.arm" {
+			all = append(all, testCase{point: p})
+		}
+		if p.from("target.arm") && !p.from("source.retire") {
+			all = append(all, testCase{point: p, early: true})
+		}
+	}
+	return all
+}
+
 func allCases() (all []testCase) {
 	faults := faults()
-	for _, p := range points() {
-		for _, f := range faults {
-			if f.fits(p) {
-				all = append(all, testCase{p, f})
+	for _, c := range rows() {
+		for _, c.fault = range faults {
+			if c.fault.fits(c.point) {
+				all = append(all, c)
 			}
 		}
 	}

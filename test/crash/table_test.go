@@ -40,7 +40,7 @@ func TestEachCaseIsThereOnce(t *testing.T) {
 		require.False(t, seen[name], name)
 		seen[name] = true
 	}
-	require.Len(t, choose(allCases(), options{only: "source.seized x criu"}), 1)
+	require.Len(t, choose(allCases(), options{only: "source.seized x criu"}), 2, "one for each kind of hand-over")
 	require.Empty(t, choose(allCases(), options{only: "no such case"}))
 	require.False(t, seen["source.preflight x criu"], "no CRIU is at work there")
 }
@@ -55,7 +55,7 @@ func TestWhatAPodSurvives(t *testing.T) {
 		{"source.preflight", target, true}, {"target.resume", target, true}, {"target.release", target, false},
 		{"target.release", "", true},
 	} {
-		require.Equal(t, c.want, testCase{c.point, fault{loses: c.loses}}.survives(), "%s, %s lost", c.point, c.loses)
+		require.Equal(t, c.want, testCase{point: c.point, fault: fault{loses: c.loses}}.survives(), "%s, %s lost", c.point, c.loses)
 	}
 }
 
@@ -70,6 +70,7 @@ func TestWhatAMoveWaitsFor(t *testing.T) {
 	for _, p := range []string{"source.reserve", "target.reserve", "source.presync", "target.presync", "source.precopy", "target.precopy"} {
 		want = append(want, p+" x source-agent", p+" x target-agent", p+" x link-cut")
 	}
+	want = append(want, "target.arm x source-agent (early)", "target.arm x target-agent (early)", "target.arm x link-cut (early)")
 	require.Equal(t, want, waits)
 }
 

@@ -80,3 +80,10 @@ func Points() []string {
 		"source.retire", "target.retire",
 	}
 }
+
+// AllPoints adds the points that older agents don't have, and that "any" therefore leaves out.
+func AllPoints() []string {
+	all := Points()
+	all = slices.Insert(all, slices.Index(all, "source.freeze"), "target.arm")
+	return slices.Insert(all, slices.Index(all, "target.restore"), "source.handover")
+}

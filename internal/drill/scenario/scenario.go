@@ -51,6 +51,8 @@ type Move struct {
 	To   string `yaml:"to"` // a node's name or site:NAME; if empty, the seed chooses
 	Mode string `yaml:"mode"`
 	With string `yaml:"with"` // a label selector: the matching pods of its namespace move with it, as a group
+
+	Handover string `yaml:"handover"`
 }
 
 // Drain moves all pods off a node.

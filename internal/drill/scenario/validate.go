@@ -144,6 +144,9 @@ func (v *validator) step(path string, s Step) int {
 		if s.Move.Mode != "" {
 			v.oneOf(path+".move.mode", "mode", s.Move.Mode, "stop-copy", "pre-copy", "post-copy", "hybrid")
 		}
+		if s.Move.Handover != "" {
+			v.oneOf(path+".move.handover", "hand-over", s.Move.Handover, "auto", "early", "committed")
+		}
 	case "drain":
 		s.Drain.Node = cmp.Or(s.Drain.Node, Source)
 		v.want(s.Drain.Node != Target && objectPattern.MatchString(s.Drain.Node), path+".drain.node", "source, leader or a node's name")

@@ -57,7 +57,7 @@ func (v *validator) faultTime(path string, f *Fault, step Step) {
 		f.At = Points()
 	}
 	for i, point := range f.At {
-		v.oneOf(index(path+".at", i), "point", point, Points()...)
+		v.oneOf(index(path+".at", i), "point", point, AllPoints()...)
 	}
 	switch {
 	case len(f.At) == 0 && (f.Kind == Panic || v.has(path+".at")):

@@ -181,7 +181,7 @@ func fuzzCommands(found []goTest) (commands []command) {
 
 // crashCommands inject every fault at one point of a move each.
 func crashCommands() (commands []command) {
-	for _, point := range scenario.Points() {
+	for _, point := range scenario.AllPoints() {
 		commands = append(commands, command{point, fmt.Sprintf("build/crash -only '%s x' -logs build/crash-logs", point)})
 	}
 	return commands

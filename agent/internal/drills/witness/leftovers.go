@@ -50,10 +50,10 @@ func (w *Witness) leftovers(ctx context.Context, j job) ([]string, error) {
 	return found, nil
 }
 
-// moveFiles lists the journals and work directories of the pod's finished moves.
+// moveFiles lists the journals, notes and work directories of the pod's finished moves.
 func (w *Witness) moveFiles(v state.View, uid string) (found []string, err error) {
 	open := v.OpenMigrations()
-	for _, dir := range []string{w.Node.StatePath(node.JournalsDir), w.Node.RunPath(node.MovesDir)} {
+	for _, dir := range []string{w.Node.StatePath(node.JournalsDir), w.Node.RunPath(node.MovesDir), w.Node.RunPath(node.NotesDir)} {
 		entries, err := os.ReadDir(dir)
 		if err != nil {
 			return nil, err
