@@ -79,6 +79,8 @@ const (
 	// recheckAfter is how long a node relies on its view to show the end of a move. The mesh may forget the move before
 	// the view has shown it.
 	recheckAfter = time.Minute
+	// firstRecallWait is when a source asks again whether its target has heeded a recall. It doubles each time.
+	firstRecallWait = 500 * time.Millisecond
 	// activateTimeout is how long the pod stays frozen while the target has not reported that it activated the move.
 	activateTimeout = time.Minute
 	// Abandoned is how long a source may be silent before the target aborts the move.

@@ -24,7 +24,7 @@ func (s *Source) applyResult(r state.Result) {
 	}
 	switch f, later := s.move.atSource(r, s.has(Presync)); f {
 	case undecided:
-		s.wait(later)
+		s.wait(later, phase(r) == state.Reserved)
 	case untouched:
 		s.finish(Stayed)
 	case thawed:
@@ -47,13 +47,18 @@ func moved(at state.MigrationPhase) Outcome {
 }
 
 // wait waits for the end of this move, or of the later move that now has the pod.
-func (s *Source) wait(later string) {
+func (s *Source) wait(later string, recalled bool) {
 	s.part, s.later = waiting, later
 	if later == "" && (s.seen.over() || targetLost(s.seen.result())) { // the view has already shown the end
 		s.abort()
 		return
 	}
-	s.emit(SetTimer{LookOver, recheckAfter})
+	after := recheckAfter
+	if recalled { // nothing runs, and a node that is cut off from the leader gets answers but no view
+		s.recallWait = min(max(2*s.recallWait, firstRecallWait), recheckAfter)
+		after = s.recallWait
+	}
+	s.emit(SetTimer{LookOver, after})
 }
 
 // end runs the last step. A step that lets the pod run needs a lease. Without one, another node may have taken the pod

@@ -2,6 +2,7 @@ package decide
 
 import (
 	"slices"
+	"time"
 
 	"github.com/drover-mesh/drover/state"
 )
@@ -23,6 +24,8 @@ type Source struct {
 	later   string // with waiting: another open move of the pod, which must end first
 	outcome Outcome
 	retry   bool // the move will be retried as a new move
+
+	recallWait time.Duration // how long it last waited for its target to heed a recall
 }
 
 // sourceState is the state of a Source.
