@@ -229,7 +229,7 @@ crash-program:
 	@$(MAKE) build
 	@$(GO) build -o build/crash ./test/crash
 
-crash: crash-program ## inject each fault at each step of a move, on a real mesh; writes build/crash.json (all: an hour; CASES=10 SEED=1: 3)
+crash: crash-program ## inject each fault at each step of a move, on a real mesh; writes build/crash.json (all: two hours; CASES=10 SEED=1: 3)
 	@rm -rf build/crash-logs
 	build/crash -cases $(CASES) -seed $(or $(SEED),1) -report build/crash.json -logs build/crash-logs
 

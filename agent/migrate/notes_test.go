@@ -1,12 +1,16 @@
 package migrate
 
 import (
+	"encoding/json"
+	"errors"
 	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/drover-mesh/drover/agent/migrate/decide"
+	"github.com/drover-mesh/drover/test/fixture"
 )
 
 func TestNotesCountUntilAReboot(t *testing.T) {
@@ -24,6 +28,20 @@ func TestNotesCountUntilAReboot(t *testing.T) {
 
 	require.NoError(t, n.remove(p, AsSource))
 	require.NoFileExists(t, n.path(p, AsSource))
+}
+
+func TestFormatOfNotes(t *testing.T) {
+	want := Plan{ID: "m-1", Armable: true, Processes: 3, Terms: Terms{Handover: HandoverEarly}}
+	fixture.Format(t, "move-notes", func(dir string) error {
+		n := Notes{Dir: dir, Boot: "boot"}
+		text, err := json.Marshal(want)
+		return errors.Join(err, os.WriteFile(filepath.Join(dir, "plan.json"), text, 0o600), n.create(want, AsSource), n.add(want, AsSource, decide.Handover))
+	}, func(t *testing.T, dir string) {
+		got := fixture.Decode[Plan](t, fixture.Read(t, dir, "plan.json"))
+		require.Equal(t, want.Terms, got.Terms)
+		require.Equal(t, want.Processes, got.Processes)
+		require.Equal(t, []decide.Step{decide.Handover}, Notes{Dir: dir, Boot: "boot"}.steps(got, AsSource))
+	})
 }
 
 func FuzzNotes(f *testing.F) {

@@ -196,3 +196,21 @@ func TestRaftFilesOfLevel11Open(t *testing.T) {
 	assert.JSONEq(t, string(read(t, "testdata/"+level11, "state.json")), snapshot.String(), "a field is lost")
 	assert.Contains(t, roundTripCommands(t, "testdata/"+level11), state.KindUseToken)
 }
+
+func TestRaftFilesOfLevel12Open(t *testing.T) {
+	const level12 = "458a073e"
+	found, err := quorum.Inspect(fixture.Unpack(t, level12, "raft"), slog.New(slog.DiscardHandler))
+	require.NoError(t, err)
+	for _, from := range []string{"snapshot", "log"} {
+		recalled, _ := found.View.Migration(from + "-recalled")
+		assert.True(t, recalled.MayRunAtTarget() && recalled.Recalled)
+		aborted, _ := found.View.Migration(from + "-aborted")
+		assert.Equal(t, state.Aborted, aborted.Phase)
+		disarmed, _ := found.View.Migration(from + "-disarmed")
+		assert.True(t, disarmed.Armed && !disarmed.MayRunAtTarget())
+	}
+	var snapshot bytes.Buffer
+	require.NoError(t, found.View.Snapshot(&snapshot))
+	assert.JSONEq(t, string(read(t, "testdata/"+level12, "state.json")), snapshot.String(), "a field is lost")
+	assert.Subset(t, roundTripCommands(t, "testdata/"+level12), []state.Kind{state.KindArm, state.KindDisarm})
+}
