@@ -63,10 +63,10 @@ func (c testCase) survives() bool {
 }
 
 // mayForget says whether the pod may be told to go on from less than it was, without its connections: it was given up in time, or
-// its target went down when it was free to resume the pod, and nobody can tell whether it did. After an early hand-over,
-// which the source sends when the dump is complete, that is so at once.
+// its target went down when it was free to resume the pod, and nobody can tell whether it did. With an early hand-over that is so from the
+// freeze on, because the source waits for no answer before it hands the pod over.
 func (c testCase) mayForget() bool {
-	return c.fault.policy || c.fault.loses == target && (c.point.from("target.gate") || c.early && c.point.from("source.dumped"))
+	return c.fault.policy || c.fault.loses == target && (c.point.from("target.gate") || c.early && c.point.from("source.final"))
 }
 
 // arrives says whether the pod must come to the target all the same: as long as it runs at its source the move waits for its link, and
