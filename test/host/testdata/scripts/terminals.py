@@ -131,7 +131,7 @@ def exited() -> Callable[[], object]:
     master, slave = pty.openpty()
     os.write(slave, b"last words\n")
     os.close(slave)
-    return lambda: reads(master)
+    return lambda: b"".join(reads(master))  # a master has no lines, so a read may end anywhere
 
 
 def stopped() -> Callable[[], object]:
