@@ -99,6 +99,15 @@ def is_proxied(s: socket.socket) -> bool:
     return any(own.endswith(":3A99") and int(other[-4:], 16) == s.getsockname()[1] for own, other in ends)
 
 
+def await_proxy() -> None:
+    """Wait until port 15001 listens. The proxy would pass a direct connection on to itself, until it has room for no others."""
+    for _ in range(300):
+        if ":3A99 00000000:0000 0A" in Path("/proc/net/tcp").read_text():
+            return
+        time.sleep(0.1)
+    raise TimeoutError("the proxy does not listen")
+
+
 def fill_and_close(s: socket.socket) -> int:
     """Write until every buffer on the way is full."""
     sent = 0
@@ -113,7 +122,7 @@ def pod(peer: str) -> None:
     clients: set[str] = set()
     serve_echo(listen(80), clients)
     closing, waiting, inner = listen(15081), listen(15082), listen(15083)
-    connect(("127.0.0.1", 15001)).close()
+    await_proxy()
     control = connect((peer, 7001))
     with traffic((peer, 7000)) as kept:
         for _ in range(MOVES):
