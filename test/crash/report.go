@@ -57,7 +57,7 @@ func (r result) String() string {
 	case r.Lost != "":
 		what = "on " + r.At + ", said to be lost: " + r.Lost
 	}
-	return fmt.Sprintf("%-4s  %-17s  %-16s  %s -> %s  %4.1f s  %s", word, r.Point, r.Fault, r.From, r.To, r.Seconds, what)
+	return fmt.Sprintf("%-4s  %-48s  %s -> %s  %4.1f s  %s", word, r.Name, r.From, r.To, r.Seconds, what)
 }
 
 // summary are the promises, counted.
