@@ -8,8 +8,8 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// readyPatience is how long a source waits for its target to be ready. Then it freezes the pod all the same.
-const readyPatience = 2 * time.Second
+// readyTimeout is how long a source waits for its target to be ready. Then it freezes the pod all the same.
+const readyTimeout = 2 * time.Second
 
 // freezeWhenReady lets the target arm the move while the pod still runs.
 func (x *mover) freezeWhenReady(step decide.Step) {
@@ -28,7 +28,7 @@ func (x *mover) freezeWhenReady(step decide.Step) {
 			target.feed(decide.Readied{Arm: arm})
 		}
 	})
-	n.w.d.timer(n.agent, readyPatience, "ready times out", x.hearPrepared)
+	n.w.d.timer(n.agent, readyTimeout, "ready times out", x.hearPrepared)
 }
 
 func (x *mover) hearPrepared() {
