@@ -6,6 +6,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -159,4 +160,17 @@ func TestDumpNamesTheCause(t *testing.T) {
 		require.NoError(t, s.freezer().thaw())
 		c.ask(t)
 	})
+}
+
+func TestTheClientLeavesNothingInFlight(t *testing.T) {
+	s, _ := newSites(t)
+	c := s.start(t)
+	for range 20 { // a new connection acknowledges its first 16 segments at once
+		c.ask(t)
+	}
+	for range 5 {
+		c.ask(t)
+		queues := strings.Fields(shell(t, "ss -N %s -Htn state established dst %s", s.netns(), clientAddress))
+		require.Equal(t, []string{"0", "0"}, queues[:2])
+	}
 }

@@ -182,6 +182,7 @@ func (c *client) tell(t testing.TB, line string) {
 	require.NoError(t, err, "the pod's connection")
 	answer, err := c.in.ReadString('\n')
 	require.NoError(t, err, "the pod's connection")
+	c.acknowledge(t)
 	c.sum = sha256.Sum256(append(c.sum[:], line...))
 	var sum, content string
 	_, err = fmt.Sscan(answer, &sum, &content)
@@ -191,6 +192,16 @@ func (c *client) tell(t testing.TB, line string) {
 		c.content = content
 	}
 	require.Equal(t, c.content, content, "the pod's memory has changed")
+}
+
+// acknowledge sends the ACK that the kernel would delay. A dump needs sockets that no packet reaches: an ACK would empty the send queue
+// after CRIU has measured it. The agent holds the pod's packets for that, and these tests have none in flight.
+func (c *client) acknowledge(t testing.TB) {
+	t.Helper()
+	raw, err := c.conn.(*net.TCPConn).SyscallConn()
+	require.NoError(t, err)
+	require.NoError(t, raw.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_QUICKACK, 1) }))
+	require.NoError(t, err)
 }
 
 // silent proves that the pod doesn't answer.
