@@ -136,6 +136,8 @@ func (m *Machine) revive(g Migration) {
 	pod := table.At(m.t.pods, g.Pod)
 	pod.Node = g.Target
 	m.finish(g, FailedOver, g.Reason)
-	m.keepLeftFiles(pod, g.Source, g.TargetLost)
+	if table.Has(m.t.nodes, g.Target) {
+		m.keepLeftFiles(pod, g.Source, g.TargetLost)
+	}
 	m.restart(pod, g.Source, g.Epoch+1, Origin{From: g.Target, Kind: OriginFrozen, Move: g.ID, At: g.TargetLost, Reason: g.Reason})
 }

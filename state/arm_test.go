@@ -18,7 +18,7 @@ func armableMesh(t *testing.T, policy FailoverPolicy) *Machine {
 		applyAll(t, m, RegisterNode{Node: Node{Name: name, Site: name, Version: VersionWithLevel("v1", LevelHandover)}})
 	}
 	applyAll(t, m, RaiseFeatureLevel{Level: LevelNAT})
-	for _, c := range []Command{Arm{}, Disarm{}, Reserve{Armable: true}, Abort{Node: "ams"}, Abort{Promise: true}} {
+	for _, c := range []Command{Arm{}, Disarm{}, Reserve{Armable: true}, Abort{Node: "ams"}, Abort{Promise: true}, ForgetNode{EndMoves: true}} {
 		require.Contains(t, m.View().Gate(c).Reason, "feature level 12")
 	}
 	applyAll(t, m, RaiseFeatureLevel{Level: LevelHandover}, Reign{Server: "nyc", Term: 3, Lease: 6 * time.Second})

@@ -18,7 +18,7 @@ func everyCommand() []Command {
 			Capacity: Resources{CPU: 4000, Memory: 8 << 30}, CRIU: "4.2.1", Kernel: "6.12.0", CPUFlags: []string{"avx", "avx2"},
 			Configured: map[string]string{"disk": "ssd"},
 		}},
-		ForgetNode{"ams", true, time.Unix(1, 0).UTC(), true},
+		ForgetNode{"ams", true, time.Unix(1, 0).UTC(), true, true},
 		CreateToken{"t-1", testImage, true, "ams", 1, time.Unix(1, 0).UTC(), time.Unix(2, 0).UTC(), Maker{Node: "ams"}},
 		UseToken{"t-1", testImage, "ams", testImage, time.Unix(1, 0).UTC(), LevelUpgrades, false},
 		RaiseFeatureLevel{Level: LevelUpgrades},

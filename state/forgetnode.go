@@ -1,6 +1,7 @@
 package state
 
 import (
+	"fmt"
 	"strings"
 	"time"
 
@@ -21,12 +22,18 @@ type ForgetNode struct {
 	At time.Time `json:"at,omitzero"`
 	// UseStandbys makes DeletePods resume the pods that have a standby, whatever their policy.
 	UseStandbys bool `json:"useStandbys,omitempty"`
+	// EndMoves first ends the node's migrations, for a host that is off and stays off. It needs At. Pods that were moving to the node
+	// go back to their frozen copies.
+	EndMoves bool `json:"endMoves,omitempty"`
 }
 
 // Kind implements [Command].
 func (ForgetNode) Kind() Kind { return KindForgetNode }
 
 func (c ForgetNode) requires() (FeatureLevel, string) {
+	if c.EndMoves {
+		return LevelHandover, "ending the moves of a removed node"
+	}
 	if c.UseStandbys {
 		return LevelCopies, "resuming the pods of a removed node"
 	}
@@ -34,13 +41,14 @@ func (c ForgetNode) requires() (FeatureLevel, string) {
 }
 
 func (c ForgetNode) apply(m *Machine) Result {
-	v := m.View()
-	for _, g := range v.OpenMigrations() {
-		lost := c.DeletePods && g.Phase == Activated && g.Source == c.Name
-		if (g.Source == c.Name || g.Target == c.Name) && !lost {
-			return refused("node %s takes part in %s", c.Name, g)
-		}
+	if !encodable(c.At) || c.EndMoves && c.At.IsZero() {
+		return refused("the time at which node %s is removed is not within the years 0 to 9999", c.Name)
 	}
+	next := m.View().draft() // a refusal must change nothing
+	if reason := c.leaveMoves(next); reason != "" {
+		return refused("%s", reason)
+	}
+	v := next.View()
 	var owned []string
 	for _, pod := range v.PodsAt(c.Name) {
 		if !pod.Needs.Daemon {
@@ -54,10 +62,6 @@ func (c ForgetNode) apply(m *Machine) Result {
 	case len(volumes) > 0 && !c.DeletePods:
 		return refused("node %s still has volume %s: remove it first, or move it with its pod", c.Name, volumes[0].Name)
 	}
-	if !encodable(c.At) {
-		return refused("the time at which node %s is removed is not within the years 0 to 9999", c.Name)
-	}
-	next := v.draft() // a refusal must change nothing
 	if reason := c.takeData(next); reason != "" {
 		return refused("%s", reason)
 	}
@@ -71,6 +75,44 @@ func (c ForgetNode) apply(m *Machine) Result {
 	m.revokeNode(c.Name, c.At)
 	table.Remove(&m.t.nodes, c.Name)
 	return Result{OK: true}
+}
+
+// WithMovesEnded returns the view as [ForgetNode.EndMoves] leaves it for the rest of c.
+func (v View) WithMovesEnded(c ForgetNode) View {
+	m := v.draft()
+	c.leaveMoves(m)
+	return m.View()
+}
+
+// leaveMoves returns why the node's migrations can't do without it, or "".
+func (c ForgetNode) leaveMoves(m *Machine) (reason string) {
+	for _, g := range m.View().OpenMigrations() {
+		switch g = table.At(m.t.migrations, g.ID); { // it may have ended with an earlier one
+		case !g.Phase.Open(), g.Source != c.Name && g.Target != c.Name:
+		case g.Phase == Activated && g.Source == c.Name && (c.DeletePods || c.EndMoves):
+		case !c.EndMoves:
+			return "node " + c.Name + " takes part in " + g.String()
+		case g.Source == c.Name && g.MayRunAtTarget():
+			return fmt.Sprintf("pod %s may be running at %s: wait until that node has ended the move, or remove it first if it is lost too", g.Pod, g.Target)
+		default:
+			c.endMove(m, g)
+		}
+	}
+	return ""
+}
+
+func (c ForgetNode) endMove(m *Machine, g Migration) {
+	reason := "node " + c.Name + " was removed"
+	switch {
+	case g.Phase == Reserved && g.Armed && g.Target == c.Name: // only the source knows whether it has handed the pod over
+		m.disarm(g, c.At, reason)
+	case g.Phase == Reserved:
+		m.abort(g, reason)
+	case g.NoReturn || m.copyLost(g) != "":
+		Complete{Migration: g.ID, Node: g.Target}.apply(m) // so the pod goes with the node
+	default:
+		m.returnTogether(g, Return{Migration: g.ID, Node: g.Target, Reason: reason, Ran: true, At: c.At})
+	}
 }
 
 // takeData drops the node's pods, volumes and copies, except for what continues from a standby.

@@ -40,7 +40,7 @@ const (
 	LevelSharedNetworks FeatureLevel = 10
 	// LevelNAT adds [Network.NodeCIDR], [Node.Endpoints] and [UseToken.Tunnelled].
 	LevelNAT FeatureLevel = 11
-	// LevelHandover adds [Arm] and [Disarm], with [Reserve.Armable] and [Abort.Node].
+	// LevelHandover adds [Arm] and [Disarm], with [Reserve.Armable] and [Abort.Node], and [ForgetNode.EndMoves].
 	LevelHandover FeatureLevel = 12
 
 	// MaxFeatureLevel is the highest level that this build understands. A command's result must never depend on it.

@@ -167,6 +167,9 @@ func (g *generator) command(v View) Command {
 	if record.Phase == Activated && g.IntN(40) == 0 {
 		return ForgetNode{Name: record.Source, DeletePods: true}
 	}
+	if record.Phase.Open() && g.IntN(40) == 0 {
+		return ForgetNode{Name: []string{record.Source, record.Target}[g.IntN(2)], DeletePods: true, EndMoves: true, At: time.Unix(1, 0)}
+	}
 	if current.Failover == FailoverStandby && g.IntN(20) == 0 {
 		return DropStandby{current.UID, current.Standby.Node, current.Standby.Checkpoint}
 	}

@@ -151,7 +151,7 @@ func parse(t *testing.T, verb, name string, args map[string]string) Command {
 			Capacity: Resources{CPU: int64(number(t, args["cpu"])), Memory: int64(number(t, args["memory"])) << 20},
 		}}
 	case "forget":
-		return ForgetNode{name, args["pods"] == "delete", time.Unix(2, 0), false}
+		return ForgetNode{name, args["pods"] == "delete", time.Unix(2, 0), false, false}
 	case "label":
 		c := LabelNode{Name: name, Set: labels(args), Overwrite: args["overwrite"] != ""}
 		if key := args["remove"]; key != "" {

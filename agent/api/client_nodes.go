@@ -43,7 +43,7 @@ func (c *Client) RemoveNode(ctx context.Context, name string, o RemoveNodeOption
 	resp, err := c.nodes.Remove(ctx, &droverv1.RemoveNodeRequest{Name: name, Force: o.Force, DeletePods: o.DeletePods, UseStandbys: o.UseStandbys})
 	return Removal{
 		Node: name, Pods: each(resp.GetLostPods(), same), Volumes: each(resp.GetLostVolumes(), same),
-		SavedPods: resp.GetSavedPods(), SavedVolumes: resp.GetSavedVolumes(),
+		SavedPods: resp.GetSavedPods(), SavedVolumes: resp.GetSavedVolumes(), ReturnedPods: resp.GetReturnedPods(),
 	}, c.wrap(err)
 }
 

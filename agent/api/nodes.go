@@ -57,7 +57,9 @@ func (h nodesHandler) Remove(ctx context.Context, req *droverv1.RemoveNodeReques
 	if err != nil {
 		return nil, err
 	}
-	return &droverv1.RemoveNodeResponse{LostPods: r.Pods, LostVolumes: r.Volumes, SavedPods: r.SavedPods, SavedVolumes: r.SavedVolumes}, nil
+	return &droverv1.RemoveNodeResponse{
+		LostPods: r.Pods, LostVolumes: r.Volumes, SavedPods: r.SavedPods, SavedVolumes: r.SavedVolumes, ReturnedPods: r.ReturnedPods,
+	}, nil
 }
 
 func (h nodesHandler) Drain(ctx context.Context, req *droverv1.DrainRequest, stream *connect.ServerStream[droverv1.DrainResponse]) error {

@@ -92,6 +92,8 @@ type Removal struct {
 	// SavedPods and SavedVolumes continue from their standbys.
 	SavedPods    []string `json:"saved_pods,omitempty"`
 	SavedVolumes []string `json:"saved_volumes,omitempty"`
+	// ReturnedPods were moving to the node, and continue on their sources.
+	ReturnedPods []string `json:"returned_pods,omitempty"`
 }
 
 // DrainOptions say how a node is drained, or how its pods are moved back.

@@ -85,8 +85,8 @@ func (c *cli) nodeRemove() *cobra.Command {
 Drain the node first: a node that has pods is not removed. A node whose agent is alive needs --force.
 
 If the host is lost, --delete-pods deletes its pods and volumes. A volume with a standby continues from that, and with
---use-standbys so does a pod. The host must stay off until it is reset: it would run its pods without the mesh, while the
-mesh reuses their names and addresses.`,
+--use-standbys so does a pod. A pod that was moving there continues on its source. The host must stay off until it is reset:
+it would run its pods without the mesh, while the mesh reuses their names and addresses.`,
 		Example: "  drover node drain fra && drover node rm fra --force\n  drover node rm fra --delete-pods    # the host is lost for good",
 		Args:    argCount(1, 1),
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
@@ -97,13 +97,14 @@ mesh reuses their names and addresses.`,
 			if err != nil {
 				return err
 			}
-			if len(lost.Pods)+len(lost.SavedPods) > 0 {
+			if len(lost.Pods)+len(lost.SavedPods)+len(lost.ReturnedPods) > 0 {
 				c.warnf("keep %s off, or off the network, until you have run drover agent reset --force there: it would start its pods again", lost.Node)
 			}
 			return c.print(lost, func(w io.Writer) error {
 				fmt.Fprintf(w, "%s is removed from the mesh\n", lost.Node)
 				return ui.Fields(w, [2]string{"lost pods", strings.Join(lost.Pods, ", ")}, [2]string{"lost volumes", strings.Join(lost.Volumes, ", ")},
-					[2]string{"pods from standbys", strings.Join(lost.SavedPods, ", ")}, [2]string{"volumes from standbys", strings.Join(lost.SavedVolumes, ", ")})
+					[2]string{"pods from standbys", strings.Join(lost.SavedPods, ", ")}, [2]string{"volumes from standbys", strings.Join(lost.SavedVolumes, ", ")},
+					[2]string{"pods back on their sources", strings.Join(lost.ReturnedPods, ", ")})
 			})
 		}),
 	}

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"net"
+	"strings"
 	"testing"
 	"time"
 
@@ -143,4 +144,39 @@ func TestTargetIsLostAfterAnEarlyHandover(t *testing.T) {
 		m.awaitGone(t, "fra", pod.UID)
 		require.NoError(t, m.clients["ams"].RemovePod(t.Context(), "redis"))
 	}
+}
+
+func TestRemovingALostTargetResumesItsPod(t *testing.T) {
+	m := ownLab(t, lab.Options{Name: lostTargetName, Sites: 5, Drills: true})
+	pod := m.run(t, "ams", workload.Redis)
+	for _, c := range []struct{ target, point, handover string }{{"sin", "target.activate", "early"}, {"syd", "target.complete", "committed"}} {
+		m.do(t, "ams", "pod", "exec", "redis", "--", "redis-cli", "set", "before", c.target)
+		met := m.meet(t, c.target, c.point, func() {
+			assert.NoError(t, m.Crash(t.Context(), c.target))
+			var refusal error
+			assert.True(t, waitFor(func() bool {
+				_, refusal = m.clients["ams"].RemoveNode(t.Context(), c.target, api.RemoveNodeOptions{})
+				return refusal == nil || strings.Contains(refusal.Error(), "may have taken over redis")
+			}))
+			assert.Contains(t, api.AsError(refusal).Cure, "--delete-pods lets the source continue")
+			removal, err := m.clients["ams"].RemoveNode(t.Context(), c.target, api.RemoveNodeOptions{DeletePods: true})
+			assert.NoError(t, err)
+			assert.Equal(t, []string{"redis"}, removal.ReturnedPods)
+			assert.Empty(t, removal.Pods)
+		})
+		_, err := m.clients["ams"].Migrate(t.Context(), "redis", c.target, api.MoveOptions{Handover: c.handover}, &watcher{t: t})
+		require.True(t, met())
+		require.Error(t, err)
+		require.Contains(t, api.AsError(err).Cure, "the pod continues at ams from its state at the freeze")
+		delete(m.clients, c.target)
+		require.Equal(t, "ams", m.awaitSettled(t, "redis").Node)
+		require.Contains(t, m.do(t, "ams", "pod", "exec", "redis", "--", "redis-cli", "get", "before"), c.target)
+		require.Contains(t, m.do(t, "ams", "pod", "describe", "redis"), "what it did on "+c.target)
+	}
+	counter, err := workload.NewCounter(t.Context(), m.Dialer(lab.ClientSite), net.JoinHostPort(pod.Address, "6379"))
+	require.NoError(t, err)
+	counter.Start()
+	m.requireCounting(t, counter)
+	m.do(t, "ams", "migrate", "redis", "--to", "fra")
+	m.requireUnharmed(t, counter)
 }

@@ -857,8 +857,10 @@ type RemoveNodeResponse struct {
 	LostPods    []string `protobuf:"bytes,1,rep,name=lost_pods,json=lostPods,proto3" json:"lost_pods,omitempty"`
 	LostVolumes []string `protobuf:"bytes,2,rep,name=lost_volumes,json=lostVolumes,proto3" json:"lost_volumes,omitempty"`
 	// What continues from a standby.
-	SavedPods     []string `protobuf:"bytes,3,rep,name=saved_pods,json=savedPods,proto3" json:"saved_pods,omitempty"`
-	SavedVolumes  []string `protobuf:"bytes,4,rep,name=saved_volumes,json=savedVolumes,proto3" json:"saved_volumes,omitempty"`
+	SavedPods    []string `protobuf:"bytes,3,rep,name=saved_pods,json=savedPods,proto3" json:"saved_pods,omitempty"`
+	SavedVolumes []string `protobuf:"bytes,4,rep,name=saved_volumes,json=savedVolumes,proto3" json:"saved_volumes,omitempty"`
+	// What was moving to it, and continues on its source.
+	ReturnedPods  []string `protobuf:"bytes,5,rep,name=returned_pods,json=returnedPods,proto3" json:"returned_pods,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -917,6 +919,13 @@ func (x *RemoveNodeResponse) GetSavedPods() []string {
 func (x *RemoveNodeResponse) GetSavedVolumes() []string {
 	if x != nil {
 		return x.SavedVolumes
+	}
+	return nil
+}
+
+func (x *RemoveNodeResponse) GetReturnedPods() []string {
+	if x != nil {
+		return x.ReturnedPods
 	}
 	return nil
 }
@@ -2453,13 +2462,14 @@ const file_nodes_proto_rawDesc = "" +
 	"\x05force\x18\x02 \x01(\bR\x05force\x12\x1f\n" +
 	"\vdelete_pods\x18\x03 \x01(\bR\n" +
 	"deletePods\x12!\n" +
-	"\fuse_standbys\x18\x04 \x01(\bR\vuseStandbys\"\x98\x01\n" +
+	"\fuse_standbys\x18\x04 \x01(\bR\vuseStandbys\"\xbd\x01\n" +
 	"\x12RemoveNodeResponse\x12\x1b\n" +
 	"\tlost_pods\x18\x01 \x03(\tR\blostPods\x12!\n" +
 	"\flost_volumes\x18\x02 \x03(\tR\vlostVolumes\x12\x1d\n" +
 	"\n" +
 	"saved_pods\x18\x03 \x03(\tR\tsavedPods\x12#\n" +
-	"\rsaved_volumes\x18\x04 \x03(\tR\fsavedVolumes\"\x86\x01\n" +
+	"\rsaved_volumes\x18\x04 \x03(\tR\fsavedVolumes\x12#\n" +
+	"\rreturned_pods\x18\x05 \x03(\tR\freturnedPods\"\x86\x01\n" +
 	"\fDrainRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1a\n" +
 	"\bparallel\x18\x02 \x01(\x05R\bparallel\x12\x0e\n" +

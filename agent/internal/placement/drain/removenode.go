@@ -21,11 +21,13 @@ func (dr *Drainer) RemoveNode(ctx context.Context, name string, o api.RemoveNode
 			return api.Removal{}, err
 		}
 	}
-	lost, refusal := removal.Check(what, v, dr.Readiness(), staysBehind, name, o)
+	ready := dr.Readiness()
+	lost, refusal := removal.Check(what, v, ready, staysBehind, name, o)
 	if refusal != nil {
 		return api.Removal{}, refusal
 	}
 	c := state.ForgetNode{Name: name, DeletePods: o.DeletePods && len(lost.Pods)+len(lost.Volumes) > 0, UseStandbys: o.UseStandbys, At: time.Now()}
+	c.EndMoves = o.DeletePods && removal.EndsMoves(v, ready, name)
 	r, err := dr.Proposer.Propose(ctx, what, c)
 	if err != nil {
 		return api.Removal{}, err

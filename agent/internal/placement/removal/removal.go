@@ -28,9 +28,29 @@ func (h holdings) String() string {
 	return strings.Join(append(all, h.others...), ", ")
 }
 
+// EndsMoves reports whether a node's removal has to end moves that it takes part in. A node that is alive ends them itself.
+func EndsMoves(v state.View, ready cluster.Readiness, node string) bool {
+	involved := func(g state.Migration) bool { return g.Source == node || g.Target == node }
+	return ready(node) != "" && v.FeatureLevel() >= state.LevelHandover && slices.ContainsFunc(v.OpenMigrations(), involved)
+}
+
+// endMoves returns the view without the moves of a lost node, and the pods that this sends back to their sources.
+func endMoves(v state.View, node string) (after state.View, returned []string) {
+	after = v.WithMovesEnded(state.ForgetNode{Name: node, EndMoves: true, At: time.Now()})
+	for _, g := range v.OpenMigrations() {
+		if p, _ := after.Pod(g.Pod); g.Target == node && p.Node == g.Source {
+			returned = append(returned, g.Pod)
+		}
+	}
+	return after, returned
+}
+
 // Check returns the pods, volumes and copies of a node, and why it can't be removed yet. stays reports whether a drain leaves a pod there.
 func Check(what string, v state.View, ready cluster.Readiness, stays func(state.View, state.Pod) bool, node string, o api.RemoveNodeOptions) (api.Removal, *api.Error) {
 	lost := api.Removal{Node: node}
+	if EndsMoves(v, ready, node) {
+		v, lost.ReturnedPods = endMoves(v, node)
+	}
 	for _, x := range v.VolumesAt(node) {
 		lost.Volumes = append(lost.Volumes, x.Name)
 	}
@@ -123,6 +143,10 @@ func removalRefused(what, unreachable string, has holdings, o api.RemoveNodeOpti
 	case list != "" && !o.DeletePods:
 		return api.Errorf(api.FailedPrecondition, what, "%s, and it has the only copy of %s", unreachable, list).
 			WithCure("if the host or its agent can be restarted, do that, and drain it.\nOtherwise switch it off; then " + deleteHint + ". Their data is lost")
+	case len(has.ReturnedPods) > 0 && !o.DeletePods:
+		return api.Errorf(api.FailedPrecondition, what, "%s, and it may have taken over %s in a move", unreachable, strings.Join(has.ReturnedPods, ", ")).
+			WithCure("if the host or its agent can be restarted, do that: the move then ends by itself.\nOtherwise switch it off; then drover node rm " +
+				has.Node + " --delete-pods lets the source continue. What the pod did on " + has.Node + " is lost")
 	case alive && !o.Force:
 		return api.Errorf(api.FailedPrecondition, what, "its agent is alive").
 			WithCure("stop it there first: systemctl disable --now drover-agent; or remove it anyway with --force")
