@@ -15,6 +15,8 @@ type Preflight struct {
 	Warnings      []string  `json:"warnings"`        // what may go wrong after it
 	Notes         []string  `json:"notes,omitempty"` // what is not kept, and most programs don't miss
 	Processes     int       `json:"processes"`
+	Threads       int       `json:"threads"`
+	Sockets       int       `json:"sockets"`
 	Descriptors   int       `json:"descriptors"`
 	MemoryBytes   int64     `json:"memory_bytes"` // at most
 	FilesBytes    int64     `json:"files_bytes"`  // in the pod's writable layers and volumes
@@ -70,6 +72,7 @@ func preflightToProto(p Preflight) *droverv1.Preflight {
 		Pod: p.Pod, From: p.From, To: p.To, Refusals: each(p.Refusals, refusalToProto), Warnings: p.Warnings, Notes: p.Notes,
 		Processes: int32(p.Processes), Descriptors: int32(p.Descriptors), MemoryBytes: p.MemoryBytes, FilesBytes: p.FilesBytes, Files: p.Files,
 		MissingLayers: p.MissingLayers, MissingBytes: p.MissingBytes, Ms: p.MS, Forecast: forecastToProto(p.Forecast),
+		Threads: int32(p.Threads), Sockets: int32(p.Sockets),
 	}
 }
 
@@ -78,6 +81,6 @@ func preflightFromProto(p *droverv1.Preflight) Preflight {
 		Pod: p.GetPod(), From: p.GetFrom(), To: p.GetTo(), Refusals: each(p.GetRefusals(), refusalFromProto), Warnings: append([]string{}, p.GetWarnings()...),
 		Processes: int(p.GetProcesses()), Descriptors: int(p.GetDescriptors()), MemoryBytes: p.GetMemoryBytes(), FilesBytes: p.GetFilesBytes(), Files: p.GetFiles(),
 		MissingLayers: append([]string{}, p.GetMissingLayers()...), MissingBytes: p.GetMissingBytes(), MS: p.GetMs(),
-		Forecast: forecastFromProto(p.GetForecast()), Notes: p.GetNotes(),
+		Forecast: forecastFromProto(p.GetForecast()), Notes: p.GetNotes(), Threads: int(p.GetThreads()), Sockets: int(p.GetSockets()),
 	}
 }

@@ -218,6 +218,9 @@ type Report struct {
 	FrozenBytes int64   `json:"frozen_bytes"` // of them sent while the pod was frozen
 	Steps       []Step  `json:"steps"`
 
+	// Handover is "early" if the pod could resume before the mesh had committed the move, "committed" if not, and "" if it did not move live.
+	Handover string `json:"handover,omitempty"`
+
 	Rounds       int     `json:"rounds"`         // of memory, while the pod ran
 	ThrottledMS  float64 `json:"throttled_ms"`   // how long the pod was throttled
 	LowestCPUPct float64 `json:"lowest_cpu_pct"` // that it had meanwhile, of the processor time that it used before; 100 if it wasn't

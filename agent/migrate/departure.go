@@ -129,7 +129,7 @@ func (d *Departure) Run(lifetime, ctx context.Context) (Report, error) {
 	d.lifetime, d.moveCtx = lifetime, ctx
 	d.begun = time.Now()
 	d.sentBefore = d.target.Sent()
-	d.plan.Armable = d.armable(d.plan)
+	d.plan.Armable = d.armable()
 	d.driver = newDriver(d.Config, d.plan, AsSource, decide.NewSource(d.plan.move()), d)
 	cancel := func() {
 		why := d.whyEnded()
@@ -147,6 +147,7 @@ func (d *Departure) Run(lifetime, ctx context.Context) (Report, error) {
 	}
 	return Report{
 		Plan:        d.plan,
+		Handover:    d.handover(),
 		Steps:       d.steps,
 		Downtime:    d.downtime,
 		Total:       time.Since(d.begun),

@@ -35,9 +35,9 @@ type Syncer interface {
 	Sync(ctx context.Context) error
 }
 
-// armable reports whether a move from this node can be.
-func (c Config) armable(p Plan) bool {
-	return c.Notes.Dir != "" && p.Kubernetes == nil && c.Ledger.View().FeatureLevel() >= state.LevelHandover
+// armable reports whether moves from this node can be.
+func (c Config) armable() bool {
+	return c.Notes.Dir != "" && c.Ledger.View().FeatureLevel() >= state.LevelHandover
 }
 
 // handOver tells the target what it must have. From here on the target continues by itself.
@@ -46,6 +46,14 @@ func (d *Departure) handOver(ctx context.Context) (err error) {
 		d.listening.Go(d.listen)
 	}
 	return err
+}
+
+// handover returns the kind that a finished move has had.
+func (d *Departure) handover() Handover {
+	if record, _ := d.Ledger.View().Migration(d.plan.ID); record.Armed {
+		return HandoverEarly
+	}
+	return HandoverCommitted
 }
 
 // Ready is [Destination.Ready]. It then arms the move, if that shortens the pause.

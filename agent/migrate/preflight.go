@@ -33,6 +33,8 @@ type Facts struct {
 	Numbered map[string]uint64 `json:"numbered,omitempty"`
 
 	Processes   int   `json:"processes"`
+	Threads     int   `json:"threads,omitempty"`
+	Sockets     int   `json:"sockets,omitempty"`
 	Descriptors int   `json:"descriptors"`
 	MemoryBytes int64 `json:"memory_bytes"` // upper bound on the memory in a dump
 	HugeBytes   int64 `json:"huge_bytes"`   // the part in huge pages

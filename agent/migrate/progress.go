@@ -62,6 +62,7 @@ type StepTime struct {
 // Report holds the measurements of a successful move.
 type Report struct {
 	Plan        Plan
+	Handover    Handover // early or committed
 	Steps       []StepTime
 	Downtime    time.Duration // from freeze to resume, on the source's clock, minus half a round trip
 	Total       time.Duration

@@ -34,6 +34,8 @@ func (d *Departure) decided(a decide.Action) {
 			cause := d.driver.failure(abort.Reason)
 			d.failed = &Error{Pod: d.plan.Pod.Name, Step: string(d.now.Step), Node: d.where(d.now.step), Cause: cause}
 			d.leave(cause)
+		} else if ok && !d.frozen.IsZero() && time.Since(d.frozen) > unsettledAfter {
+			d.report(Progress{Step: string(d.now.Step), Node: d.plan.Source, Status: Going, Note: d.unsettled()})
 		}
 	case decide.Finish:
 		switch {
@@ -43,6 +45,16 @@ func (d *Departure) decided(a decide.Action) {
 			d.leave(nil)
 		}
 	}
+}
+
+// unsettledAfter is how long after the freeze a failed move says what it waits for.
+const unsettledAfter = 10 * time.Second
+
+func (d *Departure) unsettled() string {
+	if record, _ := d.Ledger.View().Migration(d.plan.ID); record.Phase == state.Activated || record.MayRunAtTarget() {
+		return fmt.Sprintf("waiting for %s, which may have the pod; if it is lost: drover node rm %[1]s", d.plan.Target)
+	}
+	return "waiting for the mesh's servers"
 }
 
 // enter starts a step of the pipeline.

@@ -79,6 +79,7 @@ func (sc *scanner) openContainer(c Container) (*container, error) {
 	}
 	opened.addTree(all[i], children)
 	for _, p := range all {
+		sc.report.Threads += int(p.status.number("Threads"))
 		if !slices.Contains(opened.processes, p) {
 			sc.refuseIfPersistent(p, "stop it, or wait until it exits",
 				"it was started in the container from outside, for example by exec: it does not descend from the container's init process, and would be lost")

@@ -31,6 +31,7 @@ func (sc *scanner) checkSockets(ns netns.NsHandle) error {
 	if err != nil {
 		return err
 	}
+	sc.report.Sockets = len(sc.ends)
 	sc.report.TalksToItself = known.internal || len(sc.containers) > 1
 	for ino, e := range sc.ends {
 		s, ok := known.byInode[ino]

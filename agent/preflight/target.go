@@ -69,6 +69,8 @@ type Report struct {
 	Notes       []string        // what no move keeps, and most programs don't miss
 	Uses        []preserve.Use  // what only some nodes keep
 	Processes   int
+	Threads     int
+	Sockets     int
 	Descriptors int
 	Memory      int64 // upper bound on the size of a dump, in bytes
 	Huge        int64 // bytes of Memory in huge pages

@@ -139,6 +139,9 @@ func (c *cli) describeMigration(w io.Writer, m move) error {
 		}
 		pairs = append(pairs, [2]string{"Mode", r.Mode}, [2]string{"Downtime", ui.Milliseconds(r.DowntimeMS)}, [2]string{"Total", ui.Duration(r.TotalMS)},
 			[2]string{"Sent", fmt.Sprintf("%s, %s of it while paused", units.Size(r.BytesSent), units.Size(r.FrozenBytes))})
+		if r.Handover != "" {
+			pairs = append(pairs, [2]string{"Hand-over", r.Handover})
+		}
 		if r.Rounds > 0 {
 			pairs = append(pairs, [2]string{"Memory", fmt.Sprintf("%s in %s, %s saved", units.Size(r.MemoryBytes), ui.Count(r.Rounds, "round"), units.Size(r.SavedBytes))})
 		}

@@ -195,6 +195,10 @@ spec:
                   x-kubernetes-validations:
                     - rule: "self.matches('^([0-9]{1,6}([.][0-9]+)?(ms|s|m|h))+$') && duration(self) >= duration('1ms') && duration(self) <= duration('1h')"
                       message: must be a duration from 1ms to 1h, such as 100ms
+                handover:
+                  description: Whether the pod may resume before the mesh's servers have committed the move. The default is the pod's annotation move.drover.dev/handover, or auto.
+                  type: string
+                  enum: [auto, early, committed]
                 dryRun:
                   description: Only check the move and estimate its cost.
                   type: boolean

@@ -80,6 +80,9 @@ func (l *Lab) HelmInstall(ctx context.Context, cluster string, args ...string) e
 	argv := []string{"helm", "upgrade", "--install", "drover", filepath.Join(l.plan.Bin, chartFile), "--namespace", Namespace, "--create-namespace",
 		"--set=cluster.name=" + c.Name, fmt.Sprintf("--set=cluster.podCIDRs={%s}", c.PodCIDR), "--set=agent.metrics.listen=" + lab.MetricsAddress,
 		"--set=agent.drills.enabled=true"}
+	if l.plan.OneServer {
+		argv = append(argv, "--set=mesh.servers=1")
+	}
 	if l.plan.OneNetwork {
 		argv = append(argv, fmt.Sprint("--set=cluster.movableCIDR=", l.plan.movableCIDR(c.Name)))
 	}

@@ -47,6 +47,7 @@ type plan struct {
 	ProxyMode  string    `json:"proxy_mode"`
 	CNI        string    `json:"cni"`
 	OneNetwork bool      `json:"one_network"`
+	OneServer  bool      `json:"one_server"`
 	Drills     bool      `json:"drills"`
 }
 

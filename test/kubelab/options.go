@@ -51,6 +51,8 @@ type Options struct {
 	// OneNetwork gives all clusters the pod network 10.244.0.0/16, as default installs have. Their movable pods get
 	// 10.246.0.0/16, 10.247.0.0/16 and so on.
 	OneNetwork bool
+	// OneServer makes only the first node that joins a server of the mesh.
+	OneServer bool
 }
 
 // Validate reports the first mistake in the options. It does not look at the host.
@@ -64,7 +66,7 @@ func (o Options) timeout() time.Duration { return cmp.Or(o.Lab.Timeout, 5*time.M
 func (o Options) plan() (plan, error) {
 	p := plan{
 		Clusters: slices.Clone(o.Clusters), Containerd: cmp.Or(o.Containerd, "2"), ProxyMode: cmp.Or(o.ProxyMode, "nftables"),
-		CNI: cmp.Or(o.CNI, ptp), OneNetwork: o.OneNetwork, Drills: o.Lab.Drills,
+		CNI: cmp.Or(o.CNI, ptp), OneNetwork: o.OneNetwork, OneServer: o.OneServer, Drills: o.Lab.Drills,
 	}
 	if p.CNI != ptp && p.CNI != flannel {
 		return p, fmt.Errorf("CNI %q: want ptp or flannel", p.CNI)

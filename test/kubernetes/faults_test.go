@@ -33,6 +33,12 @@ const (
 	sourceNode  = "ams"
 )
 
+// The two orders of a hand-over.
+const (
+	committed = "committed"
+	early     = "early"
+)
+
 // The faults.
 const (
 	cancelMove           = "cancel"
@@ -55,14 +61,14 @@ func faults() []string {
 
 // points returns the drill points in the order in which a move reaches them. Those of recreate come after an abort at source.final.
 func points() []string {
-	return strings.Fields(`source.preflight source.reserve target.reserve source.presync source.precopy target.replace source.freeze
-		source.final source.seized source.dumped target.restore target.activate target.gate target.resume
+	return strings.Fields(`source.preflight source.reserve target.reserve source.presync source.precopy target.replace target.arm source.freeze
+		source.final source.seized source.dumped source.handover target.restore target.activate target.gate target.resume
 		target.release target.complete target.retire source.retire
 		recreate.create recreate.dump recreate.remove recreate.unpack recreate.restore recreate.gate recreate.resumed recreate.release`)
 }
 
 // faultCase is one fault at one point of one kind of move.
-type faultCase struct{ kind, point, fault string }
+type faultCase struct{ kind, handover, point, fault string }
 
 func (c faultCase) after(point string) bool {
 	return slices.Index(points(), c.point) > slices.Index(points(), point)
@@ -80,6 +86,10 @@ func (c faultCase) targetNode() string {
 // possible reports whether the move has that point, and whether what the fault hits exists then.
 func (c faultCase) possible() bool {
 	switch {
+	case c.point == "target.arm" && c.handover == committed:
+		return false
+	case c.point != "target.arm" && c.handover == early && (!c.after("source.dumped") || c.after("target.resume")): // the orders agree here
+		return false
 	case c.recreates(): // the move is aborted already, and its new Pod is on the source
 		return c.kind == statefulSet && (slices.Contains([]string{killSourceAgent, restartSourceKubelet, stopSourceAPI}, c.fault) ||
 			c.fault == deleteSourcePod && c.after("recreate.create"))
@@ -97,18 +107,19 @@ func allFaultCases() (all []faultCase) {
 	for _, kind := range []string{crossing, statefulSet} {
 		for _, point := range points() {
 			for _, fault := range faults() {
-				if c := (faultCase{kind, point, fault}); c.possible() {
-					all = append(all, c)
-				}
+				all = append(all, faultCase{kind, committed, point, fault}, faultCase{kind, early, point, fault})
 			}
 		}
 	}
-	return all
+	return slices.DeleteFunc(all, func(c faultCase) bool { return !c.possible() })
 }
 
-// riskiestFaultCases returns the two cases in which a pod is most at risk.
+// riskiestFaultCases returns the cases in which a pod is most at risk.
 func riskiestFaultCases() []faultCase {
-	return []faultCase{{statefulSet, "recreate.unpack", killSourceAgent}, {statefulSet, "source.freeze", restartSourceKubelet}}
+	return []faultCase{
+		{statefulSet, committed, "recreate.unpack", killSourceAgent}, {statefulSet, committed, "source.freeze", restartSourceKubelet},
+		{statefulSet, early, "target.activate", killTargetAgent}, {statefulSet, early, "source.handover", cancelMove},
+	}
 }
 
 // sampleFaultCases returns another, random case for each fault.
@@ -138,7 +149,7 @@ func TestFaults(t *testing.T) {
 // Until the target has cleaned up, it refuses exec and kill in the pod. A script that has waited for the Migration must not meet that.
 func TestAMigrationWaitsForATargetThatHasLostItsConnection(t *testing.T) {
 	e := newExclusiveEnv(t)
-	r := &faultRun{env: e, faultCase: faultCase{kind: crossing, point: "target.retire"}, victim: e.startVictim(crossing)}
+	r := &faultRun{env: e, faultCase: faultCase{kind: crossing, handover: committed, point: "target.retire"}, victim: e.startVictim(crossing)}
 	r.start()
 	resume := sync.OnceFunc(func() { r.signalAgent(r.targetNode(), "CONT"); r.paused.release() })
 	defer r.awaitAgents()
@@ -156,7 +167,7 @@ func TestAMigrationWaitsForATargetThatHasLostItsConnection(t *testing.T) {
 // was deleted on purpose. It never runs twice, and nothing is left behind.
 func runFaults(t *testing.T, cases []faultCase) {
 	for _, c := range cases {
-		t.Run(c.kind+"/"+c.point+"/"+c.fault, func(t *testing.T) {
+		t.Run(c.kind+"/"+c.handover+"/"+c.point+"/"+c.fault, func(t *testing.T) {
 			e := newExclusiveEnv(t)
 			r := &faultRun{env: e, faultCase: c, victim: e.startVictim(c.kind)}
 			r.start()
@@ -187,7 +198,7 @@ func (r *faultRun) start() {
 		abortAt = r.breakAt(sourceNode, "source.final")
 	}
 	var err error
-	r.migration, err = r.victim.tryMigrate("--to-cluster", r.clusterOf(r.targetNode()), "--to-node", r.targetNode(), "--wait=false")
+	r.migration, err = r.victim.tryMigrate("--to-cluster", r.clusterOf(r.targetNode()), "--to-node", r.targetNode(), "--handover", r.handover, "--wait=false")
 	require.NoError(r.t, err)
 	r.trace(string(r.migration.UID))
 	if r.recreates() {
@@ -231,7 +242,7 @@ func (r *faultRun) inject() {
 		r.awaitAbort()
 	case deleteTargetPod:
 		r.kubectl(r.clusterOf(node), "delete", "pod", r.victim.Name, "--wait=false")
-		if !r.after("target.resume") {
+		if r.gated() {
 			r.eventually("the kubelet tries to stop the new pod", func() error {
 				_, err := r.tryOn(node, "sh", "-c", "test -e /var/lib/drover/kubelet/copies/move."+r.migration.MoveID()+"/disturbed")
 				return err
@@ -244,7 +255,14 @@ func (r *faultRun) inject() {
 func (r *faultRun) cancel() { r.kubectl(east, "delete", "migration", r.migration.Name, "--wait=false") }
 
 // mayAbort reports whether the paused move is still before its point of no return.
-func (r *faultRun) mayAbort() bool { return !r.after("target.activate") }
+func (r *faultRun) mayAbort() bool {
+	return !r.after("target.activate") && (r.handover == committed || !r.after("source.handover"))
+}
+
+// gated reports whether the paused move keeps the pod from running at the target.
+func (r *faultRun) gated() bool {
+	return !r.after("target.resume") && (r.handover == committed || r.point != "target.activate")
+}
 
 func (r *faultRun) awaitAbort() {
 	if r.mayAbort() {
@@ -305,7 +323,7 @@ func (r *faultRun) check() {
 		require.Equal(r.t, moved, status.Phase == v1alpha1.Succeeded, "the Migration reports what has happened")
 	}
 	switch {
-	case r.recreates(), r.mayAbort() && (r.fault == cancelMove || r.fault == deleteSourcePod), r.fault == deleteTargetPod && !r.after("target.resume"):
+	case r.recreates(), r.mayAbort() && (r.fault == cancelMove || r.fault == deleteSourcePod), r.fault == deleteTargetPod && r.gated():
 		require.False(r.t, moved, "the move is undone")
 	case r.after("target.resume"), r.fault == restartSourceKubelet, r.fault == restartTargetKubelet:
 		require.True(r.t, moved, "the move goes on")

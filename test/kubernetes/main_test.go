@@ -29,6 +29,7 @@ var (
 	proxyModeFlag  = flag.String("proxy-mode", "nftables", "mode of kube-proxy: nftables or iptables")
 	cniFlag        = flag.String("cni", "ptp", "pod network: ptp or flannel")
 	oneNetworkFlag = flag.Bool("one-network", false, "give both clusters the same pod network")
+	oneServerFlag  = flag.Bool("one-server", false, "give the mesh a single server")
 )
 
 // suite is set by TestMain.
@@ -91,7 +92,7 @@ func startLab(ctx context.Context, name string) (*kubelab.Lab, error) {
 	start := time.Now()
 	return kubelab.Up(ctx, kubelab.Options{
 		Lab:        lab.Options{Name: name, Sites: *sitesFlag, Conditions: link, Executable: drover, Drills: true},
-		Containerd: *containerdFlag, ProxyMode: *proxyModeFlag, CNI: *cniFlag, OneNetwork: *oneNetworkFlag,
+		Containerd: *containerdFlag, ProxyMode: *proxyModeFlag, CNI: *cniFlag, OneNetwork: *oneNetworkFlag, OneServer: *oneServerFlag,
 	}, func(line string) { fmt.Printf("%5.1fs %s\n", time.Since(start).Seconds(), line) })
 }
 

@@ -122,7 +122,7 @@ func TestConnectionsOutliveARollback(t *testing.T) {
 	e := newExclusiveEnv(t)
 	w := newWired(e)
 	restored, activating := e.breakAt("fra", "target.gate"), e.breakAt("fra", "target.activate")
-	name := w.startMigration("--to-cluster", west)
+	name := w.startMigration("--to-cluster", west, "--handover", "committed")
 	restored.await()
 	e.kubectl(east, "delete", "migration", name, "--wait=false")
 	w.check("after the rollback")

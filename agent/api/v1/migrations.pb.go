@@ -332,6 +332,8 @@ type Preflight struct {
 	Forecast *Forecast `protobuf:"bytes,14,opt,name=forecast,proto3" json:"forecast,omitempty"`
 	// What is not kept, and most programs don't miss.
 	Notes         []string `protobuf:"bytes,15,rep,name=notes,proto3" json:"notes,omitempty"`
+	Threads       int32    `protobuf:"varint,16,opt,name=threads,proto3" json:"threads,omitempty"`
+	Sockets       int32    `protobuf:"varint,17,opt,name=sockets,proto3" json:"sockets,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -469,6 +471,20 @@ func (x *Preflight) GetNotes() []string {
 		return x.Notes
 	}
 	return nil
+}
+
+func (x *Preflight) GetThreads() int32 {
+	if x != nil {
+		return x.Threads
+	}
+	return 0
+}
+
+func (x *Preflight) GetSockets() int32 {
+	if x != nil {
+		return x.Sockets
+	}
+	return 0
 }
 
 // Forecast is what a move would take, as far as a short look at the pod tells.
@@ -1004,7 +1020,9 @@ type MigrationReport struct {
 	// Connections that the pod had closed, and that the source finishes.
 	ClosingConnections uint32 `protobuf:"varint,20,opt,name=closing_connections,json=closingConnections,proto3" json:"closing_connections,omitempty"`
 	// What is not kept, and most programs don't miss.
-	Notes         []string `protobuf:"bytes,21,rep,name=notes,proto3" json:"notes,omitempty"`
+	Notes []string `protobuf:"bytes,21,rep,name=notes,proto3" json:"notes,omitempty"`
+	// early or committed; empty if the pod did not move live.
+	Handover      string `protobuf:"bytes,22,opt,name=handover,proto3" json:"handover,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1184,6 +1202,13 @@ func (x *MigrationReport) GetNotes() []string {
 		return x.Notes
 	}
 	return nil
+}
+
+func (x *MigrationReport) GetHandover() string {
+	if x != nil {
+		return x.Handover
+	}
+	return ""
 }
 
 type CancelRequest struct {
@@ -1601,7 +1626,7 @@ const file_migrations_proto_rawDesc = "" +
 	"\x05event\x18\x02 \x01(\v2\x19.drover.v1.MigrationEventH\x00R\x05event\x124\n" +
 	"\x06report\x18\x03 \x01(\v2\x1a.drover.v1.MigrationReportH\x00R\x06report\x124\n" +
 	"\tpreflight\x18\x04 \x01(\v2\x14.drover.v1.PreflightH\x00R\tpreflightB\x06\n" +
-	"\x04part\"\xca\x03\n" +
+	"\x04part\"\xfe\x03\n" +
 	"\tPreflight\x12\x10\n" +
 	"\x03pod\x18\x01 \x01(\tR\x03pod\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +
@@ -1619,7 +1644,9 @@ const file_migrations_proto_rawDesc = "" +
 	"\rmissing_bytes\x18\f \x01(\x03R\fmissingBytes\x12\x0e\n" +
 	"\x02ms\x18\r \x01(\x01R\x02ms\x12/\n" +
 	"\bforecast\x18\x0e \x01(\v2\x13.drover.v1.ForecastR\bforecast\x12\x14\n" +
-	"\x05notes\x18\x0f \x03(\tR\x05notes\"\xa5\x02\n" +
+	"\x05notes\x18\x0f \x03(\tR\x05notes\x12\x18\n" +
+	"\athreads\x18\x10 \x01(\x05R\athreads\x12\x18\n" +
+	"\asockets\x18\x11 \x01(\x05R\asockets\"\xa5\x02\n" +
 	"\bForecast\x12\x12\n" +
 	"\x04mode\x18\x01 \x01(\tR\x04mode\x12\x19\n" +
 	"\btotal_ms\x18\x02 \x01(\x01R\atotalMs\x12\x1f\n" +
@@ -1670,7 +1697,7 @@ const file_migrations_proto_rawDesc = "" +
 	"\x03why\x18\t \x01(\tR\x03why\"3\n" +
 	"\rMigrationStep\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02ms\x18\x02 \x01(\x01R\x02ms\"\x98\x05\n" +
+	"\x02ms\x18\x02 \x01(\x01R\x02ms\"\xb4\x05\n" +
 	"\x0fMigrationReport\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03pod\x18\x02 \x01(\tR\x03pod\x12\x12\n" +
@@ -1697,7 +1724,8 @@ const file_migrations_proto_rawDesc = "" +
 	"\x0ffiles_frozen_ms\x18\x12 \x01(\x01R\rfilesFrozenMs\x12\x1a\n" +
 	"\bwarnings\x18\x13 \x03(\tR\bwarnings\x12/\n" +
 	"\x13closing_connections\x18\x14 \x01(\rR\x12closingConnections\x12\x14\n" +
-	"\x05notes\x18\x15 \x03(\tR\x05notes\"#\n" +
+	"\x05notes\x18\x15 \x03(\tR\x05notes\x12\x1a\n" +
+	"\bhandover\x18\x16 \x01(\tR\bhandover\"#\n" +
 	"\rCancelRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"D\n" +
 	"\x0eCancelResponse\x122\n" +

@@ -15,8 +15,12 @@ func WritePreflight(w io.Writer, p api.Preflight) error {
 	if n := len(p.MissingLayers); n > 0 {
 		image = fmt.Sprintf("%s to send, %s", Count(n, "layer"), units.Size(p.MissingBytes))
 	}
+	has := Count(p.Descriptors, "open file")
+	if p.Threads > 0 { // an older agent doesn't count them
+		has = fmt.Sprintf("%s, %s and %s", Count(p.Threads, "thread"), has, Count(p.Sockets, "socket"))
+	}
 	for _, line := range [][2]string{
-		{"processes", fmt.Sprintf("%d with %s, checked in %s", p.Processes, Count(p.Descriptors, "open file"), Milliseconds(p.MS))},
+		{"processes", fmt.Sprintf("%d with %s, checked in %s", p.Processes, has, Milliseconds(p.MS))},
 		{"memory", units.Size(p.MemoryBytes) + " at most"},
 		{"files", fmt.Sprintf("%s written by the pod, %s", Count(int(p.Files), "file"), units.Size(p.FilesBytes))},
 		{"image", image},

@@ -100,7 +100,7 @@ func (mv *move) carryOut(ctx context.Context) error {
 	r := kube.Request{
 		ID: m.MoveID(), Migration: kube.Reference{Name: m.Name, UID: m.UID}, Pod: mv.pod(ctx),
 		Cluster: m.Spec.Target.Cluster, Node: m.Spec.Target.Node, NodeSelector: m.Spec.Target.NodeSelector,
-		Options: api.MoveOptions{Mode: m.Spec.Mode, Group: m.Spec.Group},
+		Options: api.MoveOptions{Mode: m.Spec.Mode, Handover: m.Spec.Handover, Group: m.Spec.Group},
 	}
 	if m.Spec.DowntimeBudget != nil {
 		r.Options.Budget = m.Spec.DowntimeBudget.Duration

@@ -54,6 +54,11 @@ func (t goTest) needsOneNetwork() bool {
 	return t.constraint == "kubernetes" && t.dir == kubernetesDir && strings.HasPrefix(t.function, "TestOneNetwork")
 }
 
+// needsOneServer reports whether the test needs a mesh in which the other Kubernetes nodes are plain.
+func (t goTest) needsOneServer() bool {
+	return t.constraint == "kubernetes" && t.dir == kubernetesDir && strings.HasPrefix(t.function, "TestOneServer")
+}
+
 // slowWithRace reports whether the race detector costs too much for every push. The Kubernetes client compiles for minutes, and
 // the tools under test/ compute for minutes.
 func (t goTest) slowWithRace() bool { return t.kubeClient || strings.HasPrefix(t.dir, "test/") }
@@ -114,7 +119,7 @@ func suites(found []goTest) []*suite {
 		{
 			name: "kubernetes", needs: "lab-kubernetes", flags: kubernetes,
 			has: func(t goTest) bool {
-				return t.constraint == "kubernetes" && t.dir == kubernetesDir && !t.needsOneNetwork()
+				return t.constraint == "kubernetes" && t.dir == kubernetesDir && !t.needsOneNetwork() && !t.needsOneServer()
 			},
 		},
 		{
@@ -127,6 +132,7 @@ func suites(found []goTest) []*suite {
 				return t.needsOneNetwork() || t.dir == kubernetesDir && t.function == "TestSample"
 			},
 		},
+		{name: "kubernetes-one-server", needs: "lab-kubernetes", flags: kubernetes + " -one-server", has: goTest.needsOneServer},
 		{name: "demo", commands: targets("demo", "demo-kubernetes")},
 		{name: "package", has: tagged("packaging"), flags: "-tags=packaging -timeout=45m"},
 		{
@@ -189,7 +195,7 @@ func crashCommands() (commands []command) {
 
 // kubernetesFaultCommands divide all cases of TestFaults, so that they can be sharded and resumed. Each part starts a lab.
 func kubernetesFaultCommands() (commands []command) {
-	const parts = 36
+	const parts = 48
 	for part := 1; part <= parts; part++ {
 		commands = append(commands, command{fmt.Sprint("part-", part), fmt.Sprintf(
 			"${GO:-go} test -tags=kubernetes -vet=off -count=1 -v -timeout=0 ./%s -run='^TestFaults$' -all-faults -fault-part=%d/%d", kubernetesDir, part, parts)})

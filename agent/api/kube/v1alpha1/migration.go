@@ -51,6 +51,8 @@ type MigrationSpec struct {
 	Mode string `json:"mode,omitempty"`
 	// DowntimeBudget is how long the final memory transfer should take at most.
 	DowntimeBudget *metav1.Duration `json:"downtimeBudget,omitempty"`
+	// Handover is auto, early or committed.
+	Handover string `json:"handover,omitempty"`
 	// DryRun only checks the move and estimates its cost.
 	DryRun bool `json:"dryRun,omitempty"`
 	// TTLSecondsAfterFinished is how long a finished Migration is kept. If it is nil, the Migration stays.

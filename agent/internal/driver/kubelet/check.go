@@ -98,6 +98,7 @@ func checkAnnotations(all map[string]string) (f kube.Findings) {
 	}{
 		{modeKey, []string{"stop-copy", "pre-copy", "post-copy", "hybrid"}},
 		{divergenceKey, []string{"throttle", "freeze", "hybrid", "fail"}},
+		{handoverKey, []string{"auto", "early", "committed"}},
 		{fileIdentityKey, []string{"keep", "off"}},
 		{preserve.RestartAnnotation, []string{"true", "false"}},
 	} {

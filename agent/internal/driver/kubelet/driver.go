@@ -233,7 +233,7 @@ func (*Driver) Settings(p state.Pod) (driver.Settings, error) {
 	}
 	s := driver.Settings{
 		Mode: pod.Annotations[modeKey], OnDivergence: pod.Annotations[divergenceKey], FileIdentity: pod.Annotations[fileIdentityKey],
-		Accept: preserve.Accepted(pod.Annotations[preserve.AcceptAnnotation]), MemoryLimits: map[string]int64{},
+		Handover: pod.Annotations[handoverKey], Accept: preserve.Accepted(pod.Annotations[preserve.AcceptAnnotation]), MemoryLimits: map[string]int64{},
 	}
 	s.Restart = pod.Annotations[preserve.RestartAnnotation] == "true"
 	s.Budget, _ = time.ParseDuration(pod.Annotations[budgetKey]) // absent, or refused by CheckMove

@@ -18,6 +18,7 @@ const (
 	modeKey         = "drover.dev/migration-mode"
 	divergenceKey   = "drover.dev/on-divergence"
 	budgetKey       = "drover.dev/downtime-budget"
+	handoverKey     = "move.drover.dev/handover"
 	fileIdentityKey = "storage.drover.dev/file-identity"
 )
 

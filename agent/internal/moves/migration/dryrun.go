@@ -88,7 +88,8 @@ func preflightOf(result migrate.Preflight) api.Preflight {
 	plan, f := result.Plan, result.Facts
 	out := api.Preflight{
 		Pod: plan.Pod.Name, From: plan.Source, To: plan.Target, Refusals: cluster.APIRefusals(result.Refusals()), Warnings: result.Warnings(), Notes: result.Notes(),
-		Processes: f.Processes, Descriptors: f.Descriptors, MemoryBytes: f.MemoryBytes, FilesBytes: f.UpperBytes, Files: f.UpperFiles,
+		Processes: f.Processes, Threads: f.Threads, Sockets: f.Sockets,
+		Descriptors: f.Descriptors, MemoryBytes: f.MemoryBytes, FilesBytes: f.UpperBytes, Files: f.UpperFiles,
 		MissingBytes: result.MissingBytes(), MS: api.Milliseconds(result.Took),
 	}
 	for _, d := range result.Offer.Missing {

@@ -15,7 +15,7 @@ import (
 
 func reportOf(r migrate.Report) api.Report {
 	out := api.Report{
-		ID: r.Plan.ID, Pod: r.Plan.Pod.Name, From: r.Plan.Source, To: r.Plan.Target, Mode: string(r.Plan.Mode),
+		ID: r.Plan.ID, Pod: r.Plan.Pod.Name, From: r.Plan.Source, To: r.Plan.Target, Mode: string(r.Plan.Mode), Handover: string(r.Handover),
 		DowntimeMS: api.Milliseconds(r.Downtime), TotalMS: api.Milliseconds(r.Total), BytesSent: r.BytesSent, FrozenBytes: r.FrozenBytes,
 		Rounds: r.Rounds, ThrottledMS: api.Milliseconds(r.Throttled), LowestCPUPct: percent(cmp.Or(r.LowestShare, 1)),
 		ClosingConnections: r.Closing, MemoryBytes: r.MemoryBytes, SavedBytes: r.SavedBytes,

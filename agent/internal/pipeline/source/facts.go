@@ -75,7 +75,8 @@ func (s *Source) facts(ctx context.Context, p state.Pod, options preflight.Targe
 	}
 	facts := migrate.Facts{
 		Cgroups: c.SeesCgroups, Uses: found.Uses, NotKept: found.Warnings, Classed: true, Harms: found.Harms, Notes: slices.Concat(found.Notes, s.kernelNotes(found)),
-		Processes: found.Processes, Descriptors: found.Descriptors, MemoryBytes: found.Memory + detached, HugeBytes: found.Huge,
+		Processes: found.Processes, Threads: found.Threads, Sockets: found.Sockets,
+		Descriptors: found.Descriptors, MemoryBytes: found.Memory + detached, HugeBytes: found.Huge,
 		ImageBytes: found.Images, SpaceBytes: found.Space,
 		ReservedBytes: found.Reserved, LargestBytes: found.Reservation, SharedHugeBytes: found.SharedHuge, HugePool: found.HugePool,
 		MaxPID: found.MaxPID, MaxMappings: found.MaxMappings, Watches: found.Watches, IPv6: found.IPv6, Ruleset: found.Ruleset, Layers: map[state.Digest]int64{},
