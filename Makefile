@@ -252,7 +252,7 @@ bench: ## the benchmarks, side by side with what one would pick instead
 	@echo "bench: test/bench"
 	@$(GO) test -tags root -run '^$$' -bench . -benchmem -timeout 60m ./test/bench/...
 
-bench-table: ## measure twelve moves, 10 MiB to 4 GiB over three links, into the table of docs/BENCHMARKS.md (an hour)
+bench-table: ## measure 15 cases of sizes, links and workloads into the table of docs/BENCHMARKS.md (an hour)
 	@$(ROOT_ONLY)
 	@$(MAKE) deps-host
 	@$(MAKE) build

@@ -281,6 +281,8 @@ func (d *Departure) listen() {
 		case m.Name == Failed:
 			d.driver.post(event{in: decide.Lost{Why: m.Error}})
 			return
+		case m.Name == Restored: // until then a slow link is still sending what final has written
+			d.frozenBytes = d.target.Sent() - d.sentFrozen
 		case m.Name == Resumed:
 			runs, d.downtime = true, time.Since(d.frozen)-d.target.RTT()/2
 		}

@@ -127,7 +127,6 @@ func (d *Departure) final(ctx context.Context) error {
 		return err
 	}
 	d.noteClosing()
-	d.frozenBytes = d.target.Sent() - d.sentFrozen
 	manifest.Uppers = d.uppers
 	if d.moveCtx.Err() != nil { // last chance: after this the target continues by itself
 		return d.whyEnded()

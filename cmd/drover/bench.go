@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -77,10 +78,15 @@ with its last acknowledged value. The lab is always removed at the end. Needs ro
 	cmd.Flags().BoolVar(&o.SamePod, "same-pod", false, "move one pod back and forth, instead of a new pod in each run")
 	cmd.Flags().DurationVar(&o.Cut, "cut", 0, "cut the link for this `duration` during post-copy")
 	cmd.Flags().StringSliceVar(&o.Against, "against", nil, "`tools` to compare with: "+strings.Join(migration.Rivals(), ", "))
-	cmd.Flags().StringVar(&f.table, "table", "", "measure 10 MiB to 4 GiB over three links and write the table into this `page`")
+	cmd.Flags().StringVar(&o.Baseline, "baseline", "", "repeat the runs with the agents of this drover `executable`")
+	cmd.Flags().DurationVar(&o.Servers, "servers", 0, "move between plain nodes, at this `RTT` from the mesh's only server (default: between servers)")
+	cmd.Flags().BoolVar(&o.Forecast, "forecast", false, "compare each move's downtime with the forecast of a dry run")
+	cmd.Flags().StringVar(&f.table, "table", "", "measure 15 cases of sizes, links and workloads, and write the table into this `page`")
 	cmd.MarkFlagsMutuallyExclusive("same-pod", "against")
 	cmd.MarkFlagsMutuallyExclusive("table", "memory")
 	cmd.MarkFlagsMutuallyExclusive("table", "wan")
+	cmd.MarkFlagsMutuallyExclusive("table", "servers")
+	cmd.MarkFlagsMutuallyExclusive("table", "baseline")
 	cmd.Flags().StringVar(&o.Name, "name", "", "lab `name` (default: bench-PID)")
 	return cmd
 }
@@ -108,6 +114,8 @@ func (f *benchFlags) parse() (err error) {
 		return errors.New("--runs: want 1 or more")
 	case o.Cut < 0:
 		return errors.New("--cut must not be negative")
+	case o.Servers < 0 || o.Servers > 2*time.Second:
+		return errors.New("--servers: want a round trip of at most 2s")
 	}
 	return nil
 }

@@ -89,6 +89,9 @@ func showBench(out io.Writer, r migration.Result) {
 		[2]string{"client gap", gap(m.ClientGapMS, m.FloorMS, r.RTTms)},
 		[2]string{"gap, p95", p95},
 		[2]string{"downtime", ui.Milliseconds(m.DowntimeMS)},
+		[2]string{"forecast", forecastOf(m)},
+		[2]string{"hand-over", m.Handover},
+		[2]string{"baseline", baselineOf(r)},
 		[2]string{"total", fmt.Sprintf("%s, %s", ui.Duration(m.TotalMS), fast)},
 		[2]string{"sent", fmt.Sprintf("%s, %.2f x the %s of pages; %s of it while paused", units.Size(m.BytesSent), sentShare(m), units.Size(m.UniqueBytes), units.Size(m.FrozenBytes))},
 		[2]string{"undone", undone},
@@ -105,6 +108,22 @@ func showBench(out io.Writer, r migration.Result) {
 		fmt.Fprintf(t, "%s\t%s\t\n", s.Name, ui.Milliseconds(s.MS))
 	}
 	_ = t.Flush()
+}
+
+func forecastOf(t *migration.Trial) string {
+	if t.ForecastMS == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s, %.2f x the downtime", ui.Milliseconds(t.ForecastMS), t.ForecastMS/t.DowntimeMS)
+}
+
+func baselineOf(r migration.Result) string {
+	b := r.Baseline
+	if b == nil {
+		return ""
+	}
+	return fmt.Sprintf("client gap %s, downtime %s, %s sent while paused; this gap is %.2f x that",
+		ui.Milliseconds(b.ClientGapMS), ui.Milliseconds(b.DowntimeMS), units.Size(b.FrozenBytes), r.Median.ClientGapMS/b.ClientGapMS)
 }
 
 // linkShare is a move's duration divided by the time that the link needs for the pages. It is 0 on an unlimited link.

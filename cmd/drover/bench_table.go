@@ -22,20 +22,29 @@ const (
 	tableEnd   = "<!-- end of the table -->"
 )
 
-// benchCases returns the table's twelve combinations of memory size and link.
-func benchCases(o migration.Options) ([]migration.Options, error) {
-	var all []migration.Options
+// lteUplink is the profile lte, with its slow direction from the source to the target.
+const lteUplink = "lte,rate=15mbit,return-rate=50mbit"
+
+// benchCases returns the table's cases: each memory size over each link, then far servers, PostgreSQL and an LTE uplink.
+func benchCases(base migration.Options) (all []migration.Options, err error) {
+	add := func(o migration.Options, memory int64, network string) {
+		conditions, failed := wan.ParseConditions(network)
+		o.Memory, o.Conditions, err = memory, conditions, errors.Join(err, failed)
+		all = append(all, o)
+	}
 	for _, memory := range []int64{10 << 20, 100 << 20, 1 << 30, 4 << 30} {
 		for _, network := range []string{"1gbit/10ms", "500mbit/25ms", "150mbit/50ms"} {
-			conditions, err := wan.ParseConditions(network)
-			if err != nil {
-				return nil, err
-			}
-			o.Memory, o.Conditions = memory, conditions
-			all = append(all, o)
+			add(base, memory, network)
 		}
 	}
-	return all, nil
+	far, postgres, lte := base, base, base
+	far.Servers = 150 * time.Millisecond
+	postgres.Workload, postgres.Writes = "postgres", 200
+	lte.Writes = 100
+	add(far, 10<<20, "1gbit/10ms")
+	add(postgres, 256<<20, "500mbit/25ms")
+	add(lte, 10<<20, lteUplink)
+	return all, err
 }
 
 // benchTable runs each case in its own lab. It rewrites the page after each one, so an interruption loses no results. command
@@ -88,7 +97,7 @@ func fillTable(page []byte, table string) ([]byte, error) {
 func tableOf(command string, at time.Time, m migration.Machine, rows []string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "\n`%s`, %s, %d x %s, %s, Linux %s. Medians.\n\n", command, at.Format(time.DateOnly), m.Cores, m.CPU, units.Size(m.Memory), m.Kernel)
-	b.WriteString("| memory | link | client gap | serial runc | downtime | total | of the link | sent / pages | frozen | rounds | throughput | agent (its own) | data |\n")
+	b.WriteString("| pod | link | client gap | serial runc | downtime | total | of the link | sent / pages | frozen | rounds | throughput | agent (its own) | data |\n")
 	b.WriteString("|---|---|---|---|---|---|---|---|---|---|---|---|---|\n")
 	for _, row := range rows {
 		b.WriteString(row + "\n")
@@ -98,7 +107,13 @@ func tableOf(command string, at time.Time, m migration.Machine, rows []string) s
 }
 
 func tableRow(r migration.Result, err error) string {
-	cells := []string{units.Size(r.Memory), fmt.Sprintf("%s/%s", wan.Rate(r.RateBit), strings.ReplaceAll(ui.Milliseconds(r.RTTms), " ", ""))}
+	cells := []string{
+		fmt.Sprintf("%s, %s, %.0f writes/s", r.Workload, units.Size(r.Memory), r.Writes),
+		fmt.Sprintf("%s/%s", wan.Rate(r.RateBit), strings.ReplaceAll(ui.Milliseconds(r.RTTms), " ", "")),
+	}
+	if r.ServersMS > 0 {
+		cells[1] += ", servers at " + ui.Milliseconds(r.ServersMS)
+	}
 	if r.Median == nil {
 		return "| " + strings.Join(append(cells, "failed: "+strings.Join(strings.Fields(fmt.Sprint(err)), " ")), " | ") + " |" + strings.Repeat(" |", 10)
 	}

@@ -46,12 +46,12 @@ func TestBenchIsShown(t *testing.T) {
 
 func TestBenchTableIsPutIntoItsPage(t *testing.T) {
 	page := []byte("# A page\n\n" + tableBegin + "\nold\n" + tableEnd + "\n\nThe end.\n")
-	rows := []string{tableRow(measured(), nil), tableRow(migration.Result{Memory: 10 << 20, RateBit: 1e9, RTTms: 10}, errors.New("it broke\nin two"))}
+	rows := []string{tableRow(measured(), nil), tableRow(migration.Result{Workload: "redis", Memory: 10 << 20, RateBit: 1e9, RTTms: 10, ServersMS: 150}, errors.New("it broke\nin two"))}
 	table := tableOf("drover bench migrate --table x.md", time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), measured().Machine, rows)
 	filled, err := fillTable(page, table)
 	require.NoError(t, err)
-	require.Contains(t, string(filled), "| 1.0 GiB | 150mbit/50ms | 231 ms | 170 ms | 180 ms | 64.0 s | 1.10 x | 1.06 x | 2.0 MiB | 3 | 96 % | 60.0 MiB (30.0 MiB) | all 16384 keys correct |\n")
-	require.Contains(t, string(filled), "| 10.0 MiB | 1gbit/10ms | failed: it broke in two |")
+	require.Contains(t, string(filled), "| redis, 1.0 GiB, 1000 writes/s | 150mbit/50ms | 231 ms | 170 ms | 180 ms | 64.0 s | 1.10 x | 1.06 x | 2.0 MiB | 3 | 96 % | 60.0 MiB (30.0 MiB) | all 16384 keys correct |\n")
+	require.Contains(t, string(filled), "| redis, 10.0 MiB, 0 writes/s | 1gbit/10ms, servers at 150 ms | failed: it broke in two |")
 	require.NotContains(t, string(filled), "old")
 	require.True(t, strings.HasPrefix(string(filled), "# A page\n\n") && strings.HasSuffix(string(filled), tableEnd+"\n\nThe end.\n"))
 	var columns []int
@@ -68,18 +68,22 @@ func TestBenchTableIsPutIntoItsPage(t *testing.T) {
 	require.Error(t, err)
 }
 
-func TestBenchCasesAreTwelve(t *testing.T) {
+func TestBenchCases(t *testing.T) {
 	cases, err := benchCases(migration.Options{Runs: 3})
 	require.NoError(t, err)
-	require.Len(t, cases, 12)
+	require.Len(t, cases, 15)
 	require.Equal(t, 3, cases[11].Runs)
 	require.EqualValues(t, 4<<30, cases[11].Memory)
+	require.Positive(t, cases[12].Servers)
+	require.Equal(t, "postgres", cases[13].Workload)
+	require.EqualValues(t, 15e6, cases[14].Conditions.Rate, "the uplink carries the pod")
 }
 
 func TestBenchRefusesWrongFlags(t *testing.T) {
 	for _, args := range [][]string{
 		{"--memory", "lots"}, {"--memory", "1KiB"}, {"--writes", "1000"}, {"--writes", "NaN/s"}, {"--writes", "-1/s"}, {"--wan", "fast"}, {"--runs", "0"},
 		{"--table", "x.md", "--memory", "1GiB"}, {"--mode", "teleport"}, {"--on-divergence", "hope"}, {"--against", "cp"}, {"--workload", "doom"}, {"--pattern", "plaid"},
+		{"--servers", "1m"}, {"--baseline", "no-such-drover"},
 	} {
 		var out, errs bytes.Buffer
 		c := &cli{in: strings.NewReader(""), out: &out, err: &errs}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"time"
 
@@ -21,7 +22,8 @@ import (
 const (
 	source = "ams"
 	target = "fra"
-	sites  = 3 // the third only votes
+	voter  = "nyc"
+	sites  = 3
 )
 
 // Options say what is measured.
@@ -41,6 +43,9 @@ type Options struct {
 	Cut          time.Duration // for which the link is cut while memory follows a pod that runs; 0: it isn't
 	Against      []string      // see Rivals
 	Seed         uint64        // of the data; 0: another one each time
+	Servers      time.Duration // round trip from both sites to the mesh's only server; 0: both are servers themselves
+	Forecast     bool          // a dry run precedes each move
+	Baseline     string        // another drover, whose agents repeat the runs afterwards
 }
 
 // Screen shows how a benchmark goes on.
@@ -60,16 +65,40 @@ type bench struct {
 	dir    string // for files, on disk
 	client *api.Client
 	rivals []rival
+	agents string // the executable of the lab's agents; "" is this one
 }
 
 // Run makes a lab, measures, and takes the lab down, however it went. The error says what went wrong; the result has the
 // runs up to then.
-func Run(ctx context.Context, o Options, s Screen) (r Result, err error) {
+func Run(ctx context.Context, o Options, s Screen) (Result, error) {
+	if o.Baseline == "" {
+		return runWith(ctx, "", o, s)
+	}
+	agents, err := exec.LookPath(o.Baseline)
+	if err == nil {
+		agents, err = filepath.Abs(agents)
+	}
+	if err != nil {
+		return Result{}, api.Errorf(api.InvalidArgument, "benchmarking", "%w", err).WithCure("give --baseline the drover executable of another release")
+	}
+	r, err := runWith(ctx, "", o, s)
+	if err != nil {
+		return r, err
+	}
+	s.Say("the same with the agents of " + o.Baseline)
+	o.Against = nil
+	baseline, err := runWith(ctx, agents, o, s)
+	r.Baseline = baseline.Median
+	return r, err
+}
+
+func runWith(ctx context.Context, agents string, o Options, s Screen) (r Result, err error) {
 	r = Result{
 		Workload: o.Workload, Memory: o.Memory, Writes: o.Writes, Mode: o.Mode, Machine: ThisMachine(), Runs: []Trial{},
 		RateBit: int64(o.Conditions.Rate), RTTms: api.Milliseconds(2 * o.Conditions.Delay), CutMS: api.Milliseconds(o.Cut),
+		ServersMS: api.Milliseconds(o.Servers),
 	}
-	b := &bench{Options: o, Screen: s}
+	b := &bench{Options: o, Screen: s, agents: agents}
 	if b.work, err = workloadOf(o); err != nil {
 		return r, err
 	}
@@ -103,7 +132,11 @@ func (b *bench) inLab(ctx context.Context, measure func() error) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(b.dir)) }()
-	if b.lab, err = lab.Up(ctx, lab.Options{Name: b.Name, Sites: sites, Conditions: b.Conditions}, b.Screen.Status); err != nil {
+	o, asked := lab.Options{Name: b.Name, Sites: sites, Conditions: b.Conditions, Executable: b.agents}, source
+	if b.Servers > 0 {
+		o.Strict, asked = true, voter
+	}
+	if b.lab, err = lab.Up(ctx, o, b.Screen.Status); err != nil {
 		return err
 	}
 	defer func() {
@@ -113,7 +146,10 @@ func (b *bench) inLab(ctx context.Context, measure func() error) (err error) {
 		b.Screen.Status("taking the lab down")
 		err = errors.Join(err, b.lab.Down(context.WithoutCancel(ctx)))
 	}()
-	socket, err := b.lab.Socket(source)
+	if err := b.placeServer(ctx); err != nil {
+		return err
+	}
+	socket, err := b.lab.Socket(asked)
 	if err != nil {
 		return err
 	}
@@ -126,6 +162,14 @@ func (b *bench) inLab(ctx context.Context, measure func() error) (err error) {
 		return err
 	}
 	return measure()
+}
+
+func (b *bench) placeServer(ctx context.Context) error {
+	if b.Servers == 0 {
+		return nil
+	}
+	far := wan.Change{Delay: new(b.Servers / 2)}
+	return errors.Join(b.lab.WAN().Set(ctx, voter, source, far), b.lab.WAN().Set(ctx, voter, target, far))
 }
 
 // keepLogs copies the agents' logs to where they outlive the lab.

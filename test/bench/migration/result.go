@@ -20,6 +20,9 @@ type Result struct {
 	Median   *Trial  `json:"median"` // of each number by itself; nil without a run
 
 	ClientGapP95MS float64 `json:"client_gap_p95_ms"` // the longest gap if there are fewer than 20 runs
+
+	ServersMS float64 `json:"servers_rtt_ms,omitempty"` // see [Options.Servers]
+	Baseline  *Trial  `json:"baseline,omitempty"`       // the median of [Options.Baseline]
 }
 
 // Trial is one move, and what was seen of it.
@@ -45,6 +48,9 @@ type Trial struct {
 	AgentPeakOwn int64      `json:"agent_peak_own_bytes"` // without the pages of its program, which the page cache has
 	Steps        []api.Step `json:"steps"`
 	Against      []Rival    `json:"against"`
+
+	Handover   string  `json:"handover,omitempty"`    // early or committed; a median has one if all runs agree
+	ForecastMS float64 `json:"forecast_ms,omitempty"` // the downtime that a dry run expected
 }
 
 func newTrial() Trial { return Trial{Steps: []api.Step{}, Against: []Rival{}} }
@@ -86,7 +92,11 @@ func median(runs []Trial) *Trial {
 		CheckedKeys:  count(func(r Trial) int64 { return r.CheckedKeys }),
 		AgentPeakRSS: count(func(r Trial) int64 { return r.AgentPeakRSS }),
 		AgentPeakOwn: count(func(r Trial) int64 { return r.AgentPeakOwn }),
+		ForecastMS:   number(func(r Trial) float64 { return r.ForecastMS }),
 		Steps:        []api.Step{}, Against: []Rival{},
+	}
+	if !slices.ContainsFunc(runs, func(r Trial) bool { return r.Handover != runs[0].Handover }) {
+		m.Handover = runs[0].Handover
 	}
 	for i, s := range runs[0].Steps {
 		m.Steps = append(m.Steps, api.Step{Name: s.Name, MS: number(func(r Trial) float64 { return at(r.Steps, i).MS })})

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
@@ -122,6 +123,11 @@ func (b *bench) measure(ctx context.Context, n int, p api.Pod, g guest, w way, r
 	if err := clients.settle(ctx); err != nil {
 		return err
 	}
+	if b.Forecast {
+		if r.ForecastMS, err = b.forecast(ctx, p.Name, w.to); err != nil {
+			return err
+		}
+	}
 	memory, err := watchPeaks(ctx, b.lab, source, target)
 	if err != nil {
 		return err
@@ -177,7 +183,7 @@ func (b *bench) measure(ctx context.Context, n int, p api.Pod, g guest, w way, r
 // take copies what a report says.
 func (r *Trial) take(report api.Report) {
 	r.DowntimeMS, r.TotalMS, r.Steps = report.DowntimeMS, report.TotalMS, report.Steps
-	r.BytesSent, r.FrozenBytes = report.BytesSent, report.FrozenBytes
+	r.BytesSent, r.FrozenBytes, r.Handover = report.BytesSent, report.FrozenBytes, report.Handover
 	r.Rounds, r.SlowdownMS, r.LowestCPU = report.Rounds, report.ThrottledMS, report.LowestCPUPct
 	if report.MemoryBytes > 0 {
 		r.UniqueBytes = report.MemoryBytes
@@ -200,6 +206,18 @@ func (b *bench) moveUnderCut(ctx context.Context, pod string, w way) (api.Report
 // migrate moves the pod to a site.
 func (b *bench) migrate(ctx context.Context, pod, to string, shown api.Progress) (api.Report, error) {
 	return b.client.Migrate(ctx, pod, to, api.MoveOptions{Mode: b.Mode, OnDivergence: b.OnDivergence}, shown)
+}
+
+// forecast returns the downtime that a dry run expects, in milliseconds.
+func (b *bench) forecast(ctx context.Context, pod, to string) (float64, error) {
+	dry, err := b.client.Preflight(ctx, pod, to, api.MoveOptions{Mode: b.Mode, OnDivergence: b.OnDivergence})
+	if err != nil {
+		return 0, fmt.Errorf("the dry run: %w", err)
+	}
+	if dry.Forecast == nil {
+		return 0, fmt.Errorf("the dry run has no forecast: %s", strings.Join(dry.Warnings, "; "))
+	}
+	return dry.Forecast.DowntimeMS, nil
 }
 
 // uniqueBytes looks at the pod just before it moves, should the report of the move not say: the workloads neither grow nor shrink, and to read all of their memory
