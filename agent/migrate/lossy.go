@@ -39,6 +39,11 @@ func (d *Departure) prepareLossyLink(ctx context.Context) error {
 	if err := d.warm(ctx); err != nil {
 		return err
 	}
+	if d.memory != nil && !d.postCopy && d.unsentMemory.rate > 0 { // what the pod has written meanwhile would later cross three times
+		if _, err := d.round(ctx); err != nil {
+			return err
+		}
+	}
 	return d.flushPages(ctx)
 }
 
@@ -59,18 +64,10 @@ func (d *Departure) expedite() {
 	}
 }
 
-// awaitExpedited delays the freeze until the last round, which a lossy link carries three times, has left the send buffers. The
-// frozen pod's data would otherwise queue behind it. It doesn't wait if the pod writes faster than those buffers empty.
-func (d *Departure) awaitExpedited(ctx context.Context, bytes int64) error {
-	u := d.unsentMemory
-	if link, ok := d.target.(lossyLink); !ok || !link.Lossy() || u.rate == 0 || redundancy*u.share > minShrink {
-		return nil
+// copies returns how many times a byte crosses the link after expedite.
+func (d *Departure) copies() int {
+	if link, ok := d.target.(lossyLink); ok && link.Lossy() {
+		return redundancy
 	}
-	takes := time.Duration(redundancy * float64(bytes) / u.rate * float64(time.Second))
-	select {
-	case <-time.After(min(takes, maxTrail/2) - time.Since(u.since)):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+	return 1
 }

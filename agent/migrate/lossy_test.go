@@ -67,22 +67,22 @@ func TestFreezeWaitsForTheRoundsOnALossyLink(t *testing.T) {
 	}
 }
 
-func TestThePodRunsWhileARedundantRoundLeaves(t *testing.T) {
+func TestThePodRunsWhileARoundLeaves(t *testing.T) {
 	for name, c := range map[string]struct {
 		lossy bool
 		share float64
 		bytes int64
 		want  time.Duration
 	}{
-		"a clean link":           {false, 0.1, 100_000, 0},
+		"a clean link":           {false, 0.1, 100_000, 10 * time.Millisecond},
 		"a lossy link":           {true, 0.1, 100_000, 30 * time.Millisecond},
-		"a large round":          {true, 0.1, 10_000_000, maxTrail / 2},
+		"a large round":          {true, 0.1, 10_000_000, maxTrail},
 		"a pod that writes fast": {true, 0.5, 100_000, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			begun := time.Now()
 			d := &Departure{target: &lagging{lossy: c.lossy}, unsentMemory: unsent{since: begun, share: c.share, rate: 10_000_000}}
-			require.NoError(t, d.awaitExpedited(t.Context(), c.bytes))
+			require.NoError(t, d.awaitLink(t.Context(), c.bytes))
 			require.Equal(t, c.want, time.Since(begun), name)
 		})
 	}

@@ -32,6 +32,21 @@ func (u *unsent) learn(last converge.Decision) {
 	}
 }
 
+// measure updates the estimate from a round that has just sent what was written since previous.
+func (u *unsent) measure(bytes int64, previous time.Time) {
+	if over := u.since.Sub(previous); u.rate > 0 && over > 0 {
+		u.share = float64(u.carries(bytes)) / float64(over)
+	}
+}
+
+// carries returns how long the link needs for that many bytes, or 0 if that is unknown.
+func (u *unsent) carries(bytes int64) time.Duration {
+	if u.rate == 0 {
+		return 0
+	}
+	return time.Duration(float64(bytes) / u.rate * float64(time.Second))
+}
+
 // takes returns how long the transfer would take if the pod were frozen now.
 func (u *unsent) takes() time.Duration {
 	return time.Duration(u.share * float64(time.Since(u.since)))
@@ -40,15 +55,19 @@ func (u *unsent) takes() time.Duration {
 // trail runs short rounds up to the freeze. The pod has kept writing since its last round started: during that round, a
 // round trip and the start of CRIU. These rounds wait only for the link, so each is shorter than the previous one by
 // the ratio of the link rate to the write rate.
+//
+// The first one runs whatever the estimate says. That comes from the last round of pre-copy, which may have covered only milliseconds.
 func (d *Departure) trail(ctx context.Context) error {
 	if d.memory == nil || d.postCopy {
 		return nil
 	}
 	ctx, d.cancelTrail = context.WithCancel(ctx)
-	left := func() time.Duration { return d.unsentFiles.takes() + d.unsentMemory.takes() }
+	memory, copies := &d.unsentMemory, time.Duration(d.copies())
+	left := func() time.Duration { return copies * (d.unsentFiles.takes() + memory.takes()) }
 	var refused atomic.Pointer[error]
 	begun, first := time.Now(), left()
-	for least := first; least > negligible && time.Since(begun) < maxTrail; {
+	unmeasured := memory.rate > 0
+	for least := first; (unmeasured || least > negligible) && time.Since(begun) < maxTrail; unmeasured = false {
 		if d.unsentFiles.takes() > negligible/2 {
 			applied, err := d.postFiles(ctx)
 			if err != nil {
@@ -60,11 +79,16 @@ func (d *Departure) trail(ctx context.Context) error {
 				}
 			})
 		}
+		previous := memory.since
 		r, err := d.round(ctx)
 		if err != nil {
 			return err
 		}
-		if err := d.awaitExpedited(ctx, r.Bytes); err != nil {
+		if memory.measure(r.Bytes, previous); unmeasured {
+			first = max(first, copies*memory.carries(r.Bytes))
+			least = first
+		}
+		if err := d.awaitLink(ctx, r.Bytes); err != nil {
 			return err
 		}
 		now := left()
@@ -79,4 +103,19 @@ func (d *Departure) trail(ctx context.Context) error {
 		return during("applying the pod's files", *err)
 	}
 	return nil
+}
+
+// awaitLink lets the pod run until the last round has left the send buffers. The frozen pod's data would otherwise queue behind it. It
+// doesn't wait if the pod writes faster than those buffers empty.
+func (d *Departure) awaitLink(ctx context.Context, bytes int64) error {
+	u, copies := d.unsentMemory, d.copies()
+	if float64(copies)*u.share > minShrink {
+		return nil
+	}
+	select {
+	case <-time.After(min(time.Duration(copies)*u.carries(bytes), maxTrail) - time.Since(u.since)):
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
 }

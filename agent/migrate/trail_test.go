@@ -72,7 +72,8 @@ func TestRoundsTrailThePodUpToItsFreeze(t *testing.T) {
 		rounds       int
 		left         time.Duration // at most
 	}{
-		"it writes next to nothing":          {0.001, 0.001, 0, negligible},
+		"it writes next to nothing":          {0.001, 0.001, 1, negligible},
+		"its last round has caught it idle":  {0, 0.3, 3, 3 * negligible},
 		"it writes a third of what can go":   {0.3, 0.3, 3, negligible},
 		"it writes most of what can go":      {0.3, 0.8, 1, time.Second},
 		"it has just got faster than a link": {0.3, 3, 1, time.Minute},
