@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -88,6 +89,7 @@ func (d *Departure) freeze(ctx context.Context) error {
 // the pod writes meanwhile, so there it only waits for a target that may have to arm the move.
 func (d *Departure) awaitReady(ctx context.Context) error {
 	d.readying = begin(ctx, func(ctx context.Context) (any, error) { return nil, d.target.Ready(ctx, d.plan) })
+	runtime.GC() // or else a collection would compete with CRIU in the pause
 	if d.postCopy && !d.plan.Armable {
 		return nil
 	}

@@ -2,6 +2,7 @@ package migrate
 
 import (
 	"context"
+	"runtime"
 	"slices"
 	"time"
 
@@ -65,6 +66,7 @@ func (a *Arrivals) Ready(ctx context.Context, peer, id string) error {
 	defer x.readied.Store(true)
 	wanted := begin(ctx, func(ctx context.Context) (bool, error) { return a.shouldArm(ctx, x.plan), nil })
 	defer wanted.end()
+	runtime.GC() // as at the source
 	a.dest.Ready(ctx, x.plan)
 	arm, err := wanted.wait(ctx)
 	if err != nil || !x.plan.Armable {
