@@ -108,6 +108,7 @@ iptables-nft iptables   the tests of doctor write firewall rules as Docker does
 bird      bird2         it is the router in the tests of BGP
 curl      curl          it is the client in the example of the manual, which a test runs
 patchelf  patchelf      it makes the programs in the Kubernetes image use their own libraries
+strace    strace        the tests slow an agent down with it, as a slow disk would
 gcc       gcc           the race detector of go test needs a C compiler
 '
 programs_hosts='
@@ -129,6 +130,7 @@ version_of() {
 	mmdebstrap) mmdebstrap --version | awk '{print $2; exit}' ;;
 	ip) ip -V | sed -n 's/.*iproute2-\([^, ]*\).*/\1/p' ;;
 	nft | iptables-nft | patchelf | curl) $1 --version | awk '{print $2; exit}' ;;
+	strace) strace -V | awk '{print $NF; exit}' ;;
 	git) git --version | awk '{print $3; exit}' ;;
 	gcc) gcc -dumpfullversion ;;
 	bird) bird --version 2>&1 | awk '{print $3; exit}' ;;

@@ -93,7 +93,7 @@ func (b *bench) withPod(ctx context.Context, n int, manifest []byte, do func(api
 
 // removePod removes a pod, which may just be on its way back from a move that was cancelled.
 func (b *bench) removePod(ctx context.Context, name string) error {
-	limit, cancel := context.WithTimeout(ctx, 20*time.Second)
+	limit, cancel := context.WithTimeout(ctx, time.Minute) // a pod that ignores SIGTERM takes 30 s
 	defer cancel()
 	for {
 		err := b.client.RemovePod(limit, name)

@@ -4,25 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/migrate/converge"
+	"github.com/drover-mesh/drover/state"
 )
-
-const (
-	// fixedDowntime is the typical downtime apart from transfers and round trips.
-	fixedDowntime = 150 * time.Millisecond
-	// moveRTTs is roughly how many round trips a move spends on requests, commits and slow start.
-	moveRTTs = 15
-)
-
-// durations adds to the transfers of a move what it takes on a link of any rate. While the pod is frozen, its last bytes travel one
-// way, and the commit takes a round trip.
-func durations(f converge.Outlook, rtt time.Duration) (total, downtime time.Duration) {
-	return f.Took + fixedDowntime + moveRTTs*rtt, f.Left + fixedDowntime + rtt/2 + rtt
-}
 
 // forecast samples the pod and the link to the target, and estimates the move's duration and downtime.
 func (m *Manager) forecast(ctx context.Context, result migrate.Preflight) (*api.Forecast, error) {
@@ -43,8 +30,16 @@ func (m *Manager) forecast(ctx context.Context, result migrate.Preflight) (*api.
 	if sample.Rate == 0 {
 		return nil, errors.New("the link's speed has not been measured yet")
 	}
+	model := costs{
+		facts: result.Facts, rtt: m.Transport.RTT(p.Target), lossy: m.Transport.Lossy(p.Target),
+		early: p.Terms.Handover != migrate.HandoverCommitted && m.Config.Ledger.View().FeatureLevel() >= state.LevelHandover,
+	}
+	sample.Images = model.images()
 	f := result.Forecast(sample)
-	total, downtime := durations(f, m.Transport.RTT(p.Target))
+	if p.Mode == migrate.PreCopy && f.Converges && f.Rounds > 0 {
+		f.Left = min(f.Left, trailed(sample))
+	}
+	total, downtime := model.durations(f)
 	return &api.Forecast{
 		Mode: string(p.Mode), TotalMS: api.Milliseconds(total), DowntimeMS: api.Milliseconds(downtime), Bytes: f.Bytes,
 		Rounds: f.Rounds, Converges: f.Converges, DirtyRate: f.DirtyRate, LinkRate: sample.Rate,

@@ -21,8 +21,6 @@ const (
 	sampleTime = 500 * time.Millisecond
 	hotTime    = 50 * time.Millisecond
 	byChance   = 8
-	// usualImages is the typical size of CRIU's images without memory, in bytes.
-	usualImages = 512 << 10
 )
 
 // Sample estimates how fast a pod writes its memory, by hashing some pages repeatedly. It only reads, so the pod is unaffected.
@@ -73,7 +71,7 @@ func (s *Syncer) Sample(ctx context.Context, p state.Pod) (converge.Look, error)
 	if err != nil {
 		return converge.Look{}, err
 	}
-	l := converge.Look{Over: over, Images: usualImages, Cores: (now - used).Seconds() / time.Since(start).Seconds()}
+	l := converge.Look{Over: over, Cores: (now - used).Seconds() / time.Since(start).Seconds()}
 	l.Present, l.Written = extrapolate(before, after, scan.Present)
 	if _, hot := extrapolate(before, soon, scan.Present); hot*len(picked) > byChance*scan.Present {
 		l.Hot, l.Within = hot, within
