@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"net"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/test/internal/slowsync"
 	"github.com/drover-mesh/drover/test/lab"
 	"github.com/drover-mesh/drover/test/wan"
 	"github.com/drover-mesh/drover/test/workload"
@@ -68,6 +70,45 @@ func (m *mesh) moveFarFromServers(t *testing.T, a, b string, servers ...string) 
 	for _, c := range counters {
 		m.requireUnharmed(t, c)
 	}
+}
+
+// The servers sync their log for a commit, so this moves between plain nodes.
+func TestPauseWaitsForNoDisk(t *testing.T) {
+	const sync = 3 * time.Second
+	m := ownLab(t, lab.Options{Name: slowDiskName, Strict: true, Drills: true})
+	pod, err := m.clients["nyc"].RunPod(t.Context(), workload.Redis, "ams")
+	require.NoError(t, err)
+	counter, err := workload.NewCounter(t.Context(), m.Dialer("ams"), net.JoinHostPort(pod.Address, "6379"))
+	require.NoError(t, err)
+	counter.Start()
+	for _, way := range []struct{ from, to, handover string }{{"ams", "fra", "early"}, {"fra", "ams", "committed"}} {
+		stops := make(chan func() (string, error), 2)
+		slowed := m.meet(t, way.from, "source.freeze", func() {
+			for _, site := range []string{way.from, way.to} {
+				agent, _ := m.Agent(t.Context(), site)
+				if stop, err := slowsync.Start(t.Context(), m, site, strconv.Itoa(agent.PID), sync); assert.NoError(t, err) {
+					stops <- stop
+				}
+			}
+		})
+		var syncs string
+		ended := m.meet(t, way.to, "target.complete", func() {
+			for len(stops) > 0 {
+				seen, err := (<-stops)()
+				assert.NoError(t, err)
+				syncs += seen
+			}
+		})
+		counter.Longest()
+		report, err := m.clients["nyc"].Migrate(t.Context(), "redis", way.to, api.MoveOptions{Handover: way.handover}, &watcher{t: t})
+		require.NoError(t, err)
+		require.True(t, slowed() && ended())
+		require.Equal(t, way.handover, report.Handover)
+		require.Contains(t, syncs, "DELAYED")
+		m.requireCounting(t, counter)
+		require.Less(t, counter.Longest(), sync, syncs)
+	}
+	m.requireUnharmed(t, counter)
 }
 
 // handOverEarly moves the Redis from ams to fra, and calls meanwhile when it answers there. The mesh has not heard of that yet.

@@ -60,7 +60,7 @@ func runAll(m *testing.M) (code int, err error) {
 		benchName, alarmName, lossyName, followName, shotName, shortName, longName, initName, rebootName, emptyName, powerName, absentName, localName,
 		leftName, readerName, updateName, offlineName, aloneName, quotaName, standbyName, sqliteName, exampleName,
 		natPairsName, natTroubleName, natShownName, natBootName, natRefusedName, natJoinName, natFirstName, natRestoreName, natShareName, natLaterName,
-		natDrillName, natNarrowName, natSilentName, farName, farStrictName, earlyLostName, lostTargetName, firewalldName, vpnName,
+		natDrillName, natNarrowName, natSilentName, farName, farStrictName, earlyLostName, lostTargetName, slowDiskName, firewalldName, vpnName,
 	}, meshNames...)
 	before, err := lab.Snapshot(labs...)
 	if err != nil {
@@ -160,6 +160,7 @@ var (
 	farName        = testlab.Name("far")
 	farStrictName  = testlab.Name("farst")
 	earlyLostName  = testlab.Name("early")
+	slowDiskName   = testlab.Name("slow")
 	lostTargetName = testlab.Name("losttgt")
 	vpnName        = testlab.Name("vpn")
 )

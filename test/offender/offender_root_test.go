@@ -183,6 +183,10 @@ func TestClean(t *testing.T) {
 			c := p.run(t, "app", role, mighty())
 			report := p.look(t)
 			t.Logf("%d processes, %d descriptors, %d MiB in %v", report.Processes, report.Descriptors, report.Memory>>20, report.Took)
+			require.Greater(t, report.Threads, report.Processes, "a Go program has several")
+			if want, known := map[string]int{"idle": 0, "raw socket": 1}[role]; known {
+				require.Equal(t, want, report.Sockets)
+			}
 			require.Empty(t, report.Refusals)
 			require.Empty(t, report.Warnings)
 			require.Empty(t, report.Harms)
