@@ -127,7 +127,7 @@ func same(s string) string { return s }
 func migrationToProto(m Migration) *droverv1.Migration {
 	out := &droverv1.Migration{
 		Id: m.ID, Pod: m.Pod, From: m.From, To: m.To, Epoch: m.Epoch, Phase: string(m.Phase), Reason: m.Reason, Step: m.Step,
-		Warnings: m.Warnings.List(), Group: m.Group,
+		Warnings: m.Warnings.List(), Group: m.Group, Handover: m.Handover,
 	}
 	if m.Report != nil {
 		out.Report = reportToProto(*m.Report)
@@ -137,7 +137,7 @@ func migrationToProto(m Migration) *droverv1.Migration {
 
 func migrationFromProto(m *droverv1.Migration) Migration {
 	out := Migration{
-		ID: m.GetId(), Pod: m.GetPod(), From: m.GetFrom(), To: m.GetTo(), Epoch: m.GetEpoch(), Group: m.GetGroup(),
+		ID: m.GetId(), Pod: m.GetPod(), From: m.GetFrom(), To: m.GetTo(), Epoch: m.GetEpoch(), Group: m.GetGroup(), Handover: m.GetHandover(),
 		Phase: MigrationPhase(m.GetPhase()), Reason: m.GetReason(), Step: m.GetStep(), Warnings: JoinWarnings(m.GetWarnings()),
 	}
 	if m.GetReport() != nil {

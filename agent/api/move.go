@@ -50,6 +50,7 @@ type Forecast struct {
 	Answer     string  `json:"answer"`  // what will be done if it does not converge
 	CPUPct     float64 `json:"cpu_pct"` // that a throttled pod is left with; 100 if it isn't
 	Why        string  `json:"why"`
+	Handover   string  `json:"handover,omitempty"` // early or committed
 }
 
 func (o MoveOptions) request(pod, to string) *droverv1.MigrateRequest {
@@ -97,7 +98,7 @@ func forecastToProto(f *Forecast) *droverv1.Forecast {
 	}
 	return &droverv1.Forecast{
 		Mode: f.Mode, TotalMs: f.TotalMS, DowntimeMs: f.DowntimeMS, Bytes: f.Bytes, Rounds: int32(f.Rounds), Converges: f.Converges,
-		DirtyRate: f.DirtyRate, LinkRate: f.LinkRate, Answer: f.Answer, CpuPct: f.CPUPct, Why: f.Why,
+		DirtyRate: f.DirtyRate, LinkRate: f.LinkRate, Answer: f.Answer, CpuPct: f.CPUPct, Why: f.Why, Handover: f.Handover,
 	}
 }
 
@@ -107,6 +108,6 @@ func forecastFromProto(f *droverv1.Forecast) *Forecast {
 	}
 	return &Forecast{
 		Mode: f.GetMode(), TotalMS: f.GetTotalMs(), DowntimeMS: f.GetDowntimeMs(), Bytes: f.GetBytes(), Rounds: int(f.GetRounds()), Converges: f.GetConverges(),
-		DirtyRate: f.GetDirtyRate(), LinkRate: f.GetLinkRate(), Answer: f.GetAnswer(), CPUPct: f.GetCpuPct(), Why: f.GetWhy(),
+		DirtyRate: f.GetDirtyRate(), LinkRate: f.GetLinkRate(), Answer: f.GetAnswer(), CPUPct: f.GetCpuPct(), Why: f.GetWhy(), Handover: f.GetHandover(),
 	}
 }

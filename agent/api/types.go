@@ -151,6 +151,9 @@ type Migration struct {
 	Report   *Report        `json:"report,omitempty"` // once it is done; only its source knows it
 	Warnings Warnings       `json:"warnings"`         // what the move does not keep
 	Group    string         `json:"group,omitempty"`  // the ID of the group that the pod moves with
+
+	// Handover is "early" once the target may resume the pod without waiting for the mesh.
+	Handover string `json:"handover,omitempty"`
 }
 
 // MigrationPhase is a migration's place in its life, as committed.

@@ -131,7 +131,11 @@ func (a *Arrivals) Preflight(ctx context.Context, peer string, p Plan, f Facts) 
 		return Offer{}, err
 	}
 	a.reach(ctx, p, AsTarget, "preflight")
-	return a.dest.Check(ctx, p, f)
+	offer, err := a.dest.Check(ctx, p, f)
+	if err == nil && p.DryRun {
+		offer.Commit = a.timeCommit(ctx)
+	}
+	return offer, err
 }
 
 // Prepare starts an incoming move. peer is the requesting node.

@@ -145,6 +145,11 @@ func (d *Departure) Run(lifetime, ctx context.Context) (Report, error) {
 	if err := d.outcome(ended, err); err != nil {
 		return Report{}, err
 	}
+	notes := d.checked.Notes()
+	if d.downtime == 0 {
+		d.downtime = time.Since(d.frozen)
+		notes = append(notes, "the downtime is an upper bound: "+d.plan.Target+" could not report when the pod resumed")
+	}
 	return Report{
 		Plan:        d.plan,
 		Handover:    d.handover(),
@@ -157,7 +162,7 @@ func (d *Departure) Run(lifetime, ctx context.Context) (Report, error) {
 		Throttled:   d.throttled,
 		LowestShare: d.lowestShare,
 		MemoryBytes: d.memoryBytes, SavedBytes: d.savedBytes,
-		Files: d.files, Warnings: d.warnings, Notes: d.checked.Notes(), Closing: d.closing,
+		Files: d.files, Warnings: d.warnings, Notes: notes, Closing: d.closing,
 	}, nil
 }
 

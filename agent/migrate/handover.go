@@ -43,6 +43,7 @@ func (c Config) armable() bool {
 
 // handOver tells the target what it must have. From here on the target continues by itself.
 func (d *Departure) handOver(ctx context.Context) (err error) {
+	d.frozenBytes = d.target.Sent() - d.sentFrozen // in case the target never reports
 	if d.milestones, err = d.target.Restore(ctx, d.plan, d.manifest); err == nil {
 		d.listening.Go(d.listen)
 	}
@@ -96,9 +97,37 @@ func (a *Arrivals) shouldArm(ctx context.Context, p Plan) bool {
 	if p.Terms.Handover == HandoverEarly || !timed {
 		return p.Terms.Handover == HandoverEarly
 	}
-	ctx, cancel := context.WithTimeout(ctx, restoreBase+time.Duration(p.Processes)*restorePerProcess)
+	ctx, cancel := context.WithTimeout(ctx, shortestRestore(p.Processes))
 	defer cancel()
 	return mesh.Sync(ctx) != nil
+}
+
+func shortestRestore(processes int) time.Duration {
+	return restoreBase + time.Duration(processes)*restorePerProcess
+}
+
+// timeCommit returns how long this node waits for the mesh, or 0 if it can't tell.
+func (a *Arrivals) timeCommit(ctx context.Context) time.Duration {
+	mesh, timed := a.Ledger.(Syncer)
+	if !timed {
+		return 0
+	}
+	ctx, cancel := context.WithTimeout(ctx, armTimeout)
+	defer cancel()
+	if begun := time.Now(); mesh.Sync(ctx) == nil {
+		return time.Since(begun)
+	}
+	return 0
+}
+
+// Handover returns the kind that the move of a dry run would have.
+func (p Preflight) Handover(level state.FeatureLevel) Handover {
+	switch asked := p.Plan.Terms.Handover; {
+	case level < state.LevelHandover, asked == HandoverCommitted:
+	case asked == HandoverEarly, p.Offer.Commit > shortestRestore(p.Facts.Processes):
+		return HandoverEarly
+	}
+	return HandoverCommitted
 }
 
 // members returns the arrivals of a group.

@@ -82,6 +82,8 @@ type Plan struct {
 	// Armable is as in [state.Reserve]. Processes is how many the pod had at preflight.
 	Armable   bool `json:"armable,omitempty"`
 	Processes int  `json:"processes,omitempty"`
+	// DryRun asks the target for [Offer.Commit].
+	DryRun bool `json:"dry_run,omitempty"`
 	// Kubernetes describes the move of a kubelet's pod. It is nil for any other.
 	Kubernetes *kube.Move `json:"kubernetes,omitempty"`
 }

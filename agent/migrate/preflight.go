@@ -129,6 +129,8 @@ type Offer struct {
 	Note     string         `json:"note,omitempty"`     // for the user: why the target can take the pod
 	// Notes has the differences of the target that most programs don't care about.
 	Notes []string `json:"notes,omitempty"`
+	// Commit is how long the target waits for the mesh's servers, or 0 if it has not measured that.
+	Commit time.Duration `json:"commit,omitzero"`
 	// Renumbered has those of [Facts.Numbered] that can't keep their device number there.
 	Renumbered []string `json:"renumbered,omitempty"`
 	// KeepsBirths has those of [Facts.Numbered] in which the target can set birth times.

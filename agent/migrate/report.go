@@ -52,7 +52,7 @@ const unsettledAfter = 10 * time.Second
 
 func (d *Departure) unsettled() string {
 	if record, _ := d.Ledger.View().Migration(d.plan.ID); record.Phase == state.Activated || record.MayRunAtTarget() {
-		return fmt.Sprintf("waiting for %s, which may have the pod; if it is lost: drover node rm %[1]s", d.plan.Target)
+		return fmt.Sprintf("waiting for %s, which may have taken the pod over; if it is lost, see drover node rm %[1]s", d.plan.Target)
 	}
 	return "waiting for the mesh's servers"
 }
@@ -129,7 +129,7 @@ func (d *Departure) outcome(end *decide.Finish, unsettled error) error {
 		d.failed.Next, d.failed.Settled = &next, fmt.Sprintf("the pod continues at %s, and the move is retried when that agent is back", source)
 		note += "; the move will be retried, and data that has arrived is not sent again"
 	case end.Outcome == decide.Revived:
-		d.failed.Settled = fmt.Sprintf("%s was lost: the pod continues at %s from its state at the freeze, without its connections", d.plan.Target, source)
+		d.failed.Settled = fmt.Sprintf("%s was lost: the pod continues at %s from its state at the freeze, without its connections; anything it did on %[1]s is lost", d.plan.Target, source)
 	case end.Outcome == decide.Gone:
 		note = "another node owns the pod"
 		d.failed.Settled = source + " was declared lost meanwhile, and another node has the pod: see drover pod get"

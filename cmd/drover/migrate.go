@@ -40,14 +40,18 @@ A move that fails is rolled back: the pod keeps running on its old node, and the
 move and waits for the rollback, unless the move is past its point of no return; then it finishes. A second Ctrl-C
 exits at once, and the agents complete the rollback.
 
+If the servers are far away, the pod is handed over early: it resumes without waiting for them. If the target is
+lost during that pause or just after it, the pod stays paused until the target is back, fails over or is removed. It
+may then lose its connections, and what it did on the target. --handover committed shortens that window.
+
 If an agent restarts while the pod is still running on its old node, the move waits for the agent and starts again.
 It sends the memory again, but not the files and complete image layers.
 
 With -l instead of POD, up to 32 matching pods of one namespace move as a group. All are copied while they run, and
 then cut over together. If one fails before the point of no return, all are rolled back. They share --bandwidth equally.
 
---mode, --on-divergence and --downtime-budget override the pod's annotations drover.dev/migration-mode,
-drover.dev/on-divergence and drover.dev/downtime-budget, which override the defaults.`,
+--mode, --on-divergence, --downtime-budget and --handover override the pod's annotations drover.dev/migration-mode,
+drover.dev/on-divergence, drover.dev/downtime-budget and move.drover.dev/handover, which override the defaults.`,
 		Example: `  drover migrate redis --to fra
   drover migrate redis --to fra --dry-run
   drover migrate -l app=shop --to fra
@@ -95,7 +99,7 @@ drover.dev/on-divergence and drover.dev/downtime-budget, which override the defa
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only check the move and estimate its cost")
 	cmd.Flags().StringVar(&o.Mode, "mode", "", "migration `mode`: stop-copy, pre-copy, post-copy or hybrid (default: the pod's annotation, or "+string(migrate.DefaultMode)+")")
 	cmd.Flags().StringVar(&o.OnDivergence, "on-divergence", "", "`action` if the pod dirties memory faster than the link sends it: throttle, freeze, hybrid or fail (default: the pod's annotation, or throttle)")
-	cmd.Flags().StringVar(&o.Handover, "handover", "", "`order` of the hand-over: early resumes the pod without waiting for the servers, committed waits for them (default: the pod's annotation, or auto)")
+	cmd.Flags().StringVar(&o.Handover, "handover", "", "`order` of the hand-over: early resumes the pod without waiting for the servers, committed waits for them, auto is early if they are far away (default: the pod's annotation, or auto)")
 	cmd.Flags().DurationVar(&o.Budget, "downtime-budget", 0, "target `duration` of the final memory transfer, while the pod is paused (default: the pod's annotation, or 100ms)")
 	cmd.Flags().StringVar(&bandwidth, "bandwidth", "", "`rate` limit, such as 50mbit; also applies while the pod is paused")
 	cmd.Flags().DurationVar(&o.Timeout, "timeout", 0, "roll back after this `duration`, unless past the point of no return")

@@ -40,7 +40,8 @@ began, and the pre-copy rounds. Any node answers, also after the move's nodes ha
 			Use:   "cancel ID|POD",
 			Short: "Cancel a move and wait for the rollback",
 			Long: `Cancels a move and waits until the pod is running on its old node again. A move that is past its point of no
-return cannot be cancelled: it finishes, and the exit code is 6.`,
+return cannot be cancelled: it finishes, and the exit code is 6. The same code means that the target may have
+taken the pod over, and does not answer.`,
 			Example: "  drover migration cancel redis",
 			Args:    argCount(1, 1),
 			RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
@@ -124,6 +125,9 @@ func (c *cli) describeMigration(w io.Writer, m move) error {
 	if m.Group != "" {
 		pairs = append(pairs, [2]string{"Group", m.Group})
 	}
+	if handover := cmp.Or(m.Handover, cmp.Or(m.Report, &api.Report{}).Handover); handover != "" {
+		pairs = append(pairs, [2]string{"Hand-over", handover})
+	}
 	if !m.Started.IsZero() {
 		pairs = append(pairs, [2]string{"Started", c.when(m.Started)})
 	}
@@ -139,9 +143,6 @@ func (c *cli) describeMigration(w io.Writer, m move) error {
 		}
 		pairs = append(pairs, [2]string{"Mode", r.Mode}, [2]string{"Downtime", ui.Milliseconds(r.DowntimeMS)}, [2]string{"Total", ui.Duration(r.TotalMS)},
 			[2]string{"Sent", fmt.Sprintf("%s, %s of it while paused", units.Size(r.BytesSent), units.Size(r.FrozenBytes))})
-		if r.Handover != "" {
-			pairs = append(pairs, [2]string{"Hand-over", r.Handover})
-		}
 		if r.Rounds > 0 {
 			pairs = append(pairs, [2]string{"Memory", fmt.Sprintf("%s in %s, %s saved", units.Size(r.MemoryBytes), ui.Count(r.Rounds, "round"), units.Size(r.SavedBytes))})
 		}

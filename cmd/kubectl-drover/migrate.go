@@ -77,7 +77,7 @@ Ctrl-C exits at once, and the agents complete the rollback.`,
 	flags.StringToStringVar(&spec.Target.NodeSelector, "node-selector", nil, "`labels` that the target node must have, as key=value,...")
 	flags.StringVar(&spec.Mode, "mode", "", "migration `mode`: stop-copy, pre-copy, post-copy or hybrid (default: the pod's annotation, or pre-copy)")
 	flags.DurationVar(&budget, "downtime-budget", 0, "target `duration` of the final memory transfer, while the pod is paused (default: the pod's annotation, or 100ms)")
-	flags.StringVar(&spec.Handover, "handover", "", "`order` of the hand-over: early resumes the pod without waiting for the mesh's servers, committed waits for them (default: the pod's annotation, or auto)")
+	flags.StringVar(&spec.Handover, "handover", "", "`order` of the hand-over: early resumes the pod without waiting for the mesh's servers, committed waits for them, auto is early if they are far away (default: the pod's annotation, or auto)")
 	flags.BoolVar(&spec.DryRun, "dry-run", false, "only check the move and estimate its cost")
 	flags.BoolVar(&wait, "wait", true, "follow the move until it ends")
 	cmd.MarkFlagsMutuallyExclusive("to-node", "node-selector")

@@ -62,6 +62,13 @@ func (m *mesh) moveFarFromServers(t *testing.T, a, b string, servers ...string) 
 		}
 		return longest
 	}
+	for asked, want := range map[string]string{"auto": "early", "committed": "committed"} {
+		found, err := admin.Preflight(t.Context(), "one", b, api.MoveOptions{Handover: asked})
+		require.NoError(t, err)
+		require.NotNil(t, found.Forecast, found.Warnings)
+		require.Equal(t, want, found.Forecast.Handover)
+		require.Equal(t, want == "committed", found.Forecast.DowntimeMS > api.Milliseconds(roundTrip), found.Forecast)
+	}
 	require.Less(t, longestPause("migrate", "one", "--to", b), roundTrip)
 	require.Greater(t, longestPause("migrate", "two", "--to", b, "--handover", "committed"), roundTrip)
 	require.Less(t, longestPause("migrate", "-l", "app=shop", "--to", a), roundTrip)
@@ -200,6 +207,10 @@ func TestRemovingALostTargetResumesItsPod(t *testing.T) {
 				return refusal == nil || strings.Contains(refusal.Error(), "may have taken over redis")
 			}))
 			assert.Contains(t, api.AsError(refusal).Cure, "--delete-pods lets the source continue")
+			for _, command := range []string{"status", "pod get redis", "migration ls -o wide", "migration cancel redis"} {
+				stdout, stderr, _ := m.drover(t, "ams", strings.Fields(command)...)
+				assert.Contains(t, stdout+stderr, "drover node rm "+c.target, command)
+			}
 			removal, err := m.clients["ams"].RemoveNode(t.Context(), c.target, api.RemoveNodeOptions{DeletePods: true})
 			assert.NoError(t, err)
 			assert.Equal(t, []string{"redis"}, removal.ReturnedPods)
@@ -220,4 +231,17 @@ func TestRemovingALostTargetResumesItsPod(t *testing.T) {
 	m.requireCounting(t, counter)
 	m.do(t, "ams", "migrate", "redis", "--to", "fra")
 	m.requireUnharmed(t, counter)
+}
+
+func TestDowntimeIsReportedAfterTheTargetsAgentHasDied(t *testing.T) {
+	m := begin(t)
+	_, counter := m.redis(t, "ams", struckFill)
+	met := m.meet(t, "fra", "target.resume", func() { m.kill(t, "fra") })
+	report, err := m.clients["ams"].Migrate(t.Context(), "redis", "fra", api.MoveOptions{Handover: "early"}, &watcher{t: t})
+	require.True(t, met())
+	require.NoError(t, err)
+	require.Positive(t, report.DowntimeMS)
+	require.Positive(t, report.FrozenBytes)
+	require.Contains(t, report.Notes, "the downtime is an upper bound")
+	m.requireMovesOn(t, counter, "nyc")
 }

@@ -504,8 +504,10 @@ type Forecast struct {
 	// What will be done if it does not converge: throttle, freeze, hybrid or fail.
 	Answer string `protobuf:"bytes,9,opt,name=answer,proto3" json:"answer,omitempty"`
 	// What a throttled pod is left with, in percent of the processor time that it uses; 100 if it isn't throttled.
-	CpuPct        float64 `protobuf:"fixed64,10,opt,name=cpu_pct,json=cpuPct,proto3" json:"cpu_pct,omitempty"`
-	Why           string  `protobuf:"bytes,11,opt,name=why,proto3" json:"why,omitempty"`
+	CpuPct float64 `protobuf:"fixed64,10,opt,name=cpu_pct,json=cpuPct,proto3" json:"cpu_pct,omitempty"`
+	Why    string  `protobuf:"bytes,11,opt,name=why,proto3" json:"why,omitempty"`
+	// early or committed.
+	Handover      string `protobuf:"bytes,12,opt,name=handover,proto3" json:"handover,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -613,6 +615,13 @@ func (x *Forecast) GetCpuPct() float64 {
 func (x *Forecast) GetWhy() string {
 	if x != nil {
 		return x.Why
+	}
+	return ""
+}
+
+func (x *Forecast) GetHandover() string {
+	if x != nil {
+		return x.Handover
 	}
 	return ""
 }
@@ -1317,7 +1326,9 @@ type Migration struct {
 	// What the move does not keep.
 	Warnings []string `protobuf:"bytes,10,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// The ID of the group that the pod moves with, if any.
-	Group         string `protobuf:"bytes,11,opt,name=group,proto3" json:"group,omitempty"`
+	Group string `protobuf:"bytes,11,opt,name=group,proto3" json:"group,omitempty"`
+	// early, once the target may resume the pod without waiting for the mesh.
+	Handover      string `protobuf:"bytes,12,opt,name=handover,proto3" json:"handover,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1425,6 +1436,13 @@ func (x *Migration) GetWarnings() []string {
 func (x *Migration) GetGroup() string {
 	if x != nil {
 		return x.Group
+	}
+	return ""
+}
+
+func (x *Migration) GetHandover() string {
+	if x != nil {
+		return x.Handover
 	}
 	return ""
 }
@@ -1646,7 +1664,7 @@ const file_migrations_proto_rawDesc = "" +
 	"\bforecast\x18\x0e \x01(\v2\x13.drover.v1.ForecastR\bforecast\x12\x14\n" +
 	"\x05notes\x18\x0f \x03(\tR\x05notes\x12\x18\n" +
 	"\athreads\x18\x10 \x01(\x05R\athreads\x12\x18\n" +
-	"\asockets\x18\x11 \x01(\x05R\asockets\"\xa5\x02\n" +
+	"\asockets\x18\x11 \x01(\x05R\asockets\"\xc1\x02\n" +
 	"\bForecast\x12\x12\n" +
 	"\x04mode\x18\x01 \x01(\tR\x04mode\x12\x19\n" +
 	"\btotal_ms\x18\x02 \x01(\x01R\atotalMs\x12\x1f\n" +
@@ -1661,7 +1679,8 @@ const file_migrations_proto_rawDesc = "" +
 	"\x06answer\x18\t \x01(\tR\x06answer\x12\x17\n" +
 	"\acpu_pct\x18\n" +
 	" \x01(\x01R\x06cpuPct\x12\x10\n" +
-	"\x03why\x18\v \x01(\tR\x03why\"l\n" +
+	"\x03why\x18\v \x01(\tR\x03why\x12\x1a\n" +
+	"\bhandover\x18\f \x01(\tR\bhandover\"l\n" +
 	"\x10MigrationStarted\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03pod\x18\x02 \x01(\tR\x03pod\x12\x12\n" +
@@ -1729,7 +1748,7 @@ const file_migrations_proto_rawDesc = "" +
 	"\rCancelRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"D\n" +
 	"\x0eCancelResponse\x122\n" +
-	"\tmigration\x18\x01 \x01(\v2\x14.drover.v1.MigrationR\tmigration\"\x8f\x02\n" +
+	"\tmigration\x18\x01 \x01(\v2\x14.drover.v1.MigrationR\tmigration\"\xab\x02\n" +
 	"\tMigration\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03pod\x18\x02 \x01(\tR\x03pod\x12\x12\n" +
@@ -1742,7 +1761,8 @@ const file_migrations_proto_rawDesc = "" +
 	"\x06report\x18\t \x01(\v2\x1a.drover.v1.MigrationReportR\x06report\x12\x1a\n" +
 	"\bwarnings\x18\n" +
 	" \x03(\tR\bwarnings\x12\x14\n" +
-	"\x05group\x18\v \x01(\tR\x05group\"\x17\n" +
+	"\x05group\x18\v \x01(\tR\x05group\x12\x1a\n" +
+	"\bhandover\x18\f \x01(\tR\bhandover\"\x17\n" +
 	"\x15ListMigrationsRequest\"N\n" +
 	"\x16ListMigrationsResponse\x124\n" +
 	"\n" +

@@ -1,6 +1,7 @@
 package moves
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/moves/restart"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/node/events"
+	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/state/quorum"
 )
@@ -150,11 +152,15 @@ func (h *Migrations) CancelMigration(ctx context.Context, name string) (api.Migr
 	if !ok {
 		return api.Migration{}, api.Errorf(api.NotFound, what, "no move with that id or pod name is in progress on %s", h.Node.Name)
 	}
-	m, err := h.Moves.Cancel(ctx, what, x)
+	m, err := h.Moves.Cancel(ctx, what, x, h.unsettled)
 	if err != nil {
 		return api.Migration{}, err
 	}
 	return h.DescribeMove(m), nil
+}
+
+func (h *Migrations) unsettled(id string) string {
+	return cluster.Unsettled(h.Quorum.View(), id, h.Readiness())
 }
 
 // ListMigrations implements [api.Migrations].
@@ -189,6 +195,12 @@ func (h *Migrations) DescribeMove(m state.Migration) api.Migration {
 	out := api.Migration{
 		ID: m.ID, Pod: m.Pod, From: m.Source, To: m.Target, Epoch: m.Epoch, Phase: api.MigrationPhase(strings.ToLower(string(m.Phase))),
 		Reason: m.Reason, Step: h.Moves.Step(m.ID), Warnings: api.Warnings(m.Warnings), Group: m.Group,
+	}
+	if m.Armed {
+		out.Handover = string(migrate.HandoverEarly)
+	}
+	if m.Phase.Open() {
+		out.Reason = cmp.Or(h.unsettled(m.ID), out.Reason)
 	}
 	if m.Phase == state.Done && m.Source == h.Node.Name {
 		out.Report = h.Events.Report(m.ID)

@@ -54,6 +54,9 @@ func writeForecast(w io.Writer, f api.Forecast) {
 	}
 	fmt.Fprintf(w, "  %-9s  %s in about %s%s; downtime about %s\n", f.Mode, units.Size(f.Bytes), Duration(f.TotalMS), rounds, Duration(f.DowntimeMS))
 	fmt.Fprintf(w, "  %-9s  dirty rate %s/s, link %s/s: %s\n", "", units.Size(int64(f.DirtyRate)), units.Size(int64(f.LinkRate)), f.Why)
+	if f.Handover != "" {
+		fmt.Fprintf(w, "  %-9s  %s\n", "hand-over", f.Handover)
+	}
 }
 
 // WriteRefusals writes each reason on one line, and its fix below.

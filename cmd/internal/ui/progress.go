@@ -12,10 +12,15 @@ import (
 const minShownBytes = 16 << 10
 
 // Progress prints a line for each finished step of a move. On a terminal it also shows the running step in a status line.
-type Progress struct{ Screen }
+type Progress struct {
+	Screen
+	failed bool   // the move is being settled, which can take until a lost node is back
+	waits  string // what it last said that it waits for
+}
 
 // Started prints the pod, its source and its target.
 func (p *Progress) Started(m api.Move) {
+	p.failed, p.waits = false, ""
 	p.Line("%s: %s -> %s (%s)", m.Pod, m.From, m.To, m.Mode)
 }
 
@@ -31,6 +36,13 @@ func (p *Progress) Event(e api.Event) {
 			p.throttled(e.CPUPct)
 			return
 		}
+		if p.failed && e.State == api.StepProgress {
+			if e.Note != p.waits {
+				p.Line("  %-9s  %8s  %s", e.Step, "...", e.Note)
+			}
+			p.waits = e.Note
+			return
+		}
 		p.Overwrite(strings.TrimRight(fmt.Sprintf("  %-9s  %8s  %s", e.Step, "...", Transferred(e)), " "))
 	case api.StepDone:
 		note := strings.TrimSuffix(strings.TrimSuffix(e.Note, strings.Join(e.Warnings.List(), "; ")), "; ")
@@ -40,6 +52,7 @@ func (p *Progress) Event(e api.Event) {
 		p.Line("  %-9s  %8s  %s", e.Step, Milliseconds(e.MS), note)
 		p.Warnings(e.Warnings)
 	case api.StepFailed:
+		p.failed = true
 		p.Line("  %-9s  %8s  failed on %s: %s", e.Step, Milliseconds(e.MS), e.Node, e.Note)
 	case api.StepUndone:
 		p.Line("  %-9s  %8s  %s", e.Step, "undone", e.Note)

@@ -14,6 +14,7 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/node"
+	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 )
@@ -147,6 +148,11 @@ func (c *Coordinator) abort(ctx context.Context, id, reason string) error {
 	return c.Proposer.Commit(ctx, fmt.Sprintf("cancelling group %.64s", id), state.AbortGroup{Group: id, Reason: reason})
 }
 
+// differsFrom reports whether the two can't be armed together, see [state.View.CanArm].
+func (m Member) differsFrom(other Member) bool {
+	return m.Pod.Node != other.Pod.Node || m.Target != other.Target || m.Pod.NeedsLease() != other.Pod.NeedsLease()
+}
+
 // dryRun checks the move of each member. A refusal is not an error.
 func (c *Coordinator) dryRun(ctx context.Context, members []Member, o api.MoveOptions) (api.GroupReport, error) {
 	plan, report := planOf(members), planOf(members)
@@ -155,6 +161,9 @@ func (c *Coordinator) dryRun(ctx context.Context, members []Member, o api.MoveOp
 		if _, r := c.Proposer.View().Try(create); !r.OK {
 			return api.GroupReport{}, api.Errorf(api.FailedPrecondition, moving(create.Pods), "%s", r.Reason).WithCure(r.Cure)
 		}
+	}
+	if slices.ContainsFunc(members, members[0].differsFrom) {
+		o.Handover = string(migrate.HandoverCommitted)
 	}
 	errs := make([]error, len(members))
 	eachMove(plan, o, func(i int, o api.MoveOptions) {

@@ -35,10 +35,10 @@ const (
 
 // costs estimates what a move takes apart from its memory and files.
 type costs struct {
-	facts migrate.Facts
-	rtt   time.Duration
-	lossy bool
-	early bool // the pause waits for no commit
+	facts  migrate.Facts
+	rtt    time.Duration
+	lossy  bool
+	commit time.Duration // that the pause waits for
 }
 
 func (c costs) work() time.Duration {
@@ -57,12 +57,8 @@ func (c costs) images() int64 {
 }
 
 // durations adds those costs to the transfers of a move. The last transfer runs beside the dump, and the commit beside the restore.
-// The servers count as being as far away as the target.
 func (c costs) durations(f converge.Outlook) (total, downtime time.Duration) {
-	dump, restore := c.work()/2, c.work()/2
-	if !c.early {
-		restore = max(restore, c.rtt)
-	}
+	dump, restore := c.work()/2, max(c.work()/2, c.commit)
 	return f.Took + c.work() + moveRTTs*c.rtt, max(dump, f.Left) + c.rtt/2 + restore
 }
 

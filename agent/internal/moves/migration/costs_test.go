@@ -13,8 +13,8 @@ import (
 func TestForecastCountsRoundTrips(t *testing.T) {
 	f := converge.Outlook{Took: 5 * time.Second, Left: 20 * time.Millisecond}
 	nearTotal, nearDowntime := costs{}.durations(f)
-	total, early := costs{rtt: 600 * time.Millisecond, early: true}.durations(f)
-	_, committed := costs{rtt: 600 * time.Millisecond}.durations(f)
+	total, early := costs{rtt: 600 * time.Millisecond}.durations(f)
+	_, committed := costs{rtt: 600 * time.Millisecond, commit: 600 * time.Millisecond}.durations(f)
 	require.Equal(t, 300*time.Millisecond, early-nearDowntime)
 	require.Equal(t, 600*time.Millisecond-perPod/2, committed-early, "the commit runs beside the restore")
 	require.Equal(t, 9*time.Second, total-nearTotal)

@@ -43,6 +43,7 @@ func (m *Manager) DryRun(ctx context.Context, p state.Pod, target string, o api.
 
 // DryRunPlan is DryRun for a plan that the caller has made.
 func (m *Manager) DryRunPlan(ctx context.Context, plan migrate.Plan) (api.Preflight, error) {
+	plan.DryRun = true
 	result, err := m.preflight(ctx, plan)
 	if err != nil {
 		return api.Preflight{}, err

@@ -8,7 +8,6 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/migrate/converge"
-	"github.com/drover-mesh/drover/state"
 )
 
 // forecast samples the pod and the link to the target, and estimates the move's duration and downtime.
@@ -30,9 +29,10 @@ func (m *Manager) forecast(ctx context.Context, result migrate.Preflight) (*api.
 	if sample.Rate == 0 {
 		return nil, errors.New("the link's speed has not been measured yet")
 	}
-	model := costs{
-		facts: result.Facts, rtt: m.Transport.RTT(p.Target), lossy: m.Transport.Lossy(p.Target),
-		early: p.Terms.Handover != migrate.HandoverCommitted && m.Config.Ledger.View().FeatureLevel() >= state.LevelHandover,
+	model := costs{facts: result.Facts, rtt: m.Transport.RTT(p.Target), lossy: m.Transport.Lossy(p.Target)}
+	handover := result.Handover(m.Config.Ledger.View().FeatureLevel())
+	if handover == migrate.HandoverCommitted {
+		model.commit = cmp.Or(result.Offer.Commit, model.rtt)
 	}
 	sample.Images = model.images()
 	f := result.Forecast(sample)
@@ -44,6 +44,6 @@ func (m *Manager) forecast(ctx context.Context, result migrate.Preflight) (*api.
 		Mode: string(p.Mode), TotalMS: api.Milliseconds(total), DowntimeMS: api.Milliseconds(downtime), Bytes: f.Bytes,
 		Rounds: f.Rounds, Converges: f.Converges, DirtyRate: f.DirtyRate, LinkRate: sample.Rate,
 		Answer: string(cmp.Or(p.Terms.OnDivergence, converge.Answers()[0])),
-		CPUPct: percent(f.Then.Share), Why: f.Then.Why,
+		CPUPct: percent(f.Then.Share), Why: f.Then.Why, Handover: string(handover),
 	}, nil
 }

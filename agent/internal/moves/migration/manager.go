@@ -28,6 +28,8 @@ const (
 	departureTimeout = 30 * time.Second
 	// retryInterval is how often a move checks whether its pod has been unlocked.
 	retryInterval = 250 * time.Millisecond
+	// cancelPatience is longer than a rollback takes after a cut between the two ends.
+	cancelPatience = 10 * time.Second
 )
 
 // podDriver is what this package needs of the pod driver.
@@ -306,12 +308,17 @@ func (m *Manager) Step(id string) string {
 	return ""
 }
 
-// Cancel cancels a move, waits until it is undone, and returns its record.
-func (m *Manager) Cancel(ctx context.Context, what string, move *Move) (state.Migration, error) {
+// Cancel cancels a move, waits until it is undone, and returns its record. It stops waiting if unsettled says why the move can't end.
+func (m *Manager) Cancel(ctx context.Context, what string, move *Move, unsettled func(id string) string) (state.Migration, error) {
 	move.cancel()
 	for done := false; !done; {
 		select {
 		case <-move.done:
+		case <-time.After(cancelPatience):
+			if why := unsettled(move.plan.ID); why != "" {
+				return state.Migration{}, api.Errorf(api.FailedPrecondition, what, "%s", why)
+			}
+			continue
 		case <-ctx.Done():
 			return state.Migration{}, ctx.Err()
 		}

@@ -130,6 +130,9 @@ func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 	}
 	for _, m := range v.OpenMigrations() {
 		s.Migrations = append(s.Migrations, h.Migrations.DescribeMove(m))
+		if why := cluster.Unsettled(v, m.ID, h.Nodes.Readiness()); why != "" {
+			s.Problems = append(s.Problems, fmt.Sprintf("the move of pod %s can't end: %s", m.Pod, why))
+		}
 	}
 	return s, nil
 }

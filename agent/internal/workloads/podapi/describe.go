@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/pods/supervisor"
 	"github.com/drover-mesh/drover/agent/internal/workloads/objects"
 	"github.com/drover-mesh/drover/agent/pod"
@@ -75,7 +76,7 @@ func (h *Pods) Describe(p state.Pod) api.Pod {
 	case p.Deleting:
 		out.Phase = api.PodTerminating
 	case p.Migration != "":
-		out.Phase = api.PodMigrating
+		out.Phase, out.Reason = api.PodMigrating, cluster.Unsettled(h.State.View(), p.Migration, h.Readiness())
 	case p.Stopped:
 		out.Phase, out.Reason = api.PodStopped, p.StopReason
 	case errors.Is(err, pod.ErrNotFound) && h.Owner.Busy(p.UID):
@@ -113,7 +114,7 @@ func (h *Pods) describeKubernetes(p state.Pod, out api.Pod) api.Pod {
 	case p.Node != h.Node.Name:
 		out.Reason = h.OutageReason(p)
 	case p.Migration != "":
-		out.Phase = api.PodMigrating
+		out.Phase, out.Reason = api.PodMigrating, cluster.Unsettled(h.State.View(), p.Migration, h.Readiness())
 	default:
 		out.Phase, out.Reason = api.PodRunning, "the kubelet runs it as "+p.Kubernetes.Namespace+"/"+p.Kubernetes.Name
 	}

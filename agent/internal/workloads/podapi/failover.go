@@ -55,6 +55,9 @@ const maxListedNodes = 3
 
 // describeOutage describes what will happen to a pod if its node stays unreachable.
 func (h *Pods) describeOutage(v state.View, p state.Pod, ready cluster.Readiness) string {
+	if why := cluster.Unsettled(v, p.Migration, ready); why != "" {
+		return why
+	}
 	update := state.FailoverUpdate{Pod: p.Name, UID: p.UID, From: p.Node, Term: v.Reign().Term}
 	switch _, r := v.Try(update); {
 	case r.OK:
