@@ -28,8 +28,8 @@ const (
 	departureTimeout = 30 * time.Second
 	// retryInterval is how often a move checks whether its pod has been unlocked.
 	retryInterval = 250 * time.Millisecond
-	// cancelPatience is longer than a rollback takes after a cut between the two ends.
-	cancelPatience = 10 * time.Second
+	// rollbackTime is more than a rollback takes after a cut between the two ends.
+	rollbackTime = 10 * time.Second
 )
 
 // podDriver is what this package needs of the pod driver.
@@ -314,7 +314,7 @@ func (m *Manager) Cancel(ctx context.Context, what string, move *Move, unsettled
 	for done := false; !done; {
 		select {
 		case <-move.done:
-		case <-time.After(cancelPatience):
+		case <-time.After(rollbackTime):
 			if why := unsettled(move.plan.ID); why != "" {
 				return state.Migration{}, api.Errorf(api.FailedPrecondition, what, "%s", why)
 			}
