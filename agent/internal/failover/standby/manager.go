@@ -111,14 +111,14 @@ func (m *Manager) Run(ctx context.Context) {
 // eligible returns the pods whose standby could be renewed now. It forgets those that no longer get one.
 func (m *Manager) eligible(v state.View) (pods []state.Pod) {
 	for _, pod := range v.PodsAt(m.Node.Name) {
-		if pod.Migration != "" { // the move may use the chain
+		if pod.Migration != "" || m.Owner.Busy(pod.UID) { // a move may use the chain, and locks the pod before v shows it
 			continue
 		}
 		if _, ours := m.Owner.Owns(pod); !ours || pod.Standby == nil || pod.Stopped || pod.Deleting {
 			m.Forget(pod.UID)
 			continue
 		}
-		if waiting, err := m.Owner.AwaitsStart(pod); !waiting && err == nil && !m.Owner.Busy(pod.UID) {
+		if waiting, err := m.Owner.AwaitsStart(pod); !waiting && err == nil {
 			pods = append(pods, pod)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/checkpoint"
 	"github.com/drover-mesh/drover/agent/internal/agenttest"
+	"github.com/drover-mesh/drover/agent/internal/custody/ownership"
 	"github.com/drover-mesh/drover/agent/internal/failover/checkpointer"
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/node"
@@ -95,6 +96,21 @@ func nodeOrError(node string, err error) string {
 		return err.Error()
 	}
 	return node
+}
+
+func TestAMoveKeepsTheStandbyThatItBuildsOn(t *testing.T) {
+	mesh := &agenttest.Instant{Machine: agenttest.ThreeNodes(t).Machine}
+	pod := replicated(t, mesh.Machine, "plain")
+	m := idleStandbys(t, pod.Node, mesh)
+	m.Owner = &ownership.Owner{Node: m.Node, State: mesh}
+	m.renewals[pod.UID] = &renewal{}
+
+	require.True(t, m.Owner.Lock(pod.UID))
+	before := mesh.View()
+	r := mesh.Machine.Apply(state.Reserve{Migration: "m-1", Pod: pod.Name, Source: pod.Node, Target: "ams"})
+	require.True(t, r.OK, r.Reason)
+	require.Empty(t, m.eligible(before))
+	require.Contains(t, m.renewals, pod.UID)
 }
 
 // The pod that has waited longest is next. A pod with output commit never waits for another.
