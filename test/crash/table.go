@@ -81,7 +81,7 @@ func rows() (all []testCase) {
 		if p != "target.arm" {
 			all = append(all, testCase{point: p})
 		}
-		if p.from("target.arm") && !p.from("source.retire") {
+		if p.from("source.freeze") && !p.from("source.retire") {
 			all = append(all, testCase{point: p, early: true})
 		}
 	}

@@ -70,7 +70,6 @@ func TestWhatAMoveWaitsFor(t *testing.T) {
 	for _, p := range []string{"source.reserve", "target.reserve", "source.presync", "target.presync", "source.precopy", "target.precopy"} {
 		want = append(want, p+" x source-agent", p+" x target-agent", p+" x link-cut")
 	}
-	want = append(want, "target.arm x source-agent (early)", "target.arm x target-agent (early)", "target.arm x link-cut (early)")
 	require.Equal(t, want, waits)
 }
 

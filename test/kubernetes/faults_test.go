@@ -61,7 +61,7 @@ func faults() []string {
 
 // points returns the drill points in the order in which a move reaches them. Those of recreate come after an abort at source.final.
 func points() []string {
-	return strings.Fields(`source.preflight source.reserve target.reserve source.presync source.precopy target.replace target.arm source.freeze
+	return strings.Fields(`source.preflight source.reserve target.reserve source.presync source.precopy target.replace source.freeze target.arm
 		source.final source.seized source.dumped source.handover target.restore target.activate target.gate target.resume
 		target.release target.complete target.retire source.retire
 		recreate.create recreate.dump recreate.remove recreate.unpack recreate.restore recreate.gate recreate.resumed recreate.release`)

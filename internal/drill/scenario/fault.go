@@ -84,6 +84,6 @@ func Points() []string {
 // AllPoints adds the points that older agents don't have, and that "any" therefore leaves out.
 func AllPoints() []string {
 	all := Points()
-	all = slices.Insert(all, slices.Index(all, "source.freeze"), "target.arm")
+	all = slices.Insert(all, slices.Index(all, "source.final"), "target.arm")
 	return slices.Insert(all, slices.Index(all, "target.restore"), "source.handover")
 }
