@@ -90,9 +90,6 @@ func Summary(r api.Report) string {
 	}
 	line := fmt.Sprintf("%s runs on %s. Downtime %s; %s sent in %s.",
 		r.Pod, r.To, Milliseconds(r.DowntimeMS), units.Size(r.BytesSent), Duration(r.TotalMS))
-	if r.Handover == "early" {
-		line += " It was handed over early."
-	}
 	if r.ClosingConnections > 0 {
 		line += fmt.Sprintf(" %s finishes %s.", r.From, Count(r.ClosingConnections, "closed connection"))
 	}
