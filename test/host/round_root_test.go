@@ -86,7 +86,7 @@ func TestDemoTellsPrograms(t *testing.T) {
 		require.ElementsMatch(t, []string{
 			"id", "pod", "from", "to", "mode", "downtime_ms", "client_gap_ms", "total_ms", "bytes_sent", "wan_bytes", "frozen_bytes", "steps",
 			"rounds", "throttled_ms", "lowest_cpu_pct", "memory_bytes", "saved_bytes",
-			"files_bytes", "files_frozen_bytes", "files_frozen_ms", "closing_connections", "warnings",
+			"files_bytes", "files_frozen_bytes", "files_frozen_ms", "closing_connections", "warnings", "handover",
 		}, keys(move))
 	}
 
