@@ -43,6 +43,7 @@ func (m *mesh) restoreAfterJoin(t *testing.T, lost func()) {
 	require.NotRegexp(t, `10\.86\.|drover`, m.inSite(t, "sin", "ip address; ip rule; ip route show table all"))
 	m.startNode(t, "sin")
 	counter.Start()
+	m.do(t, "fra", "migrate", "redis", "--to", "ams") // both others need the keys of its agent, not those of the restore
 	m.requireUnharmed(t, counter)
 }
 

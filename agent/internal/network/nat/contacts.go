@@ -95,7 +95,7 @@ func (x Exchange) take(ctx context.Context, nodes []state.Node) (useful []state.
 		if i == 0 {
 			err = x.roster.tell(n, known, v, now)
 		} else if n.Name != x.Agent.Node && !x.Tunnels.Working(n.Name) {
-			_ = x.roster.tell(n, known, v, now) // the sender may know less than this node
+			x.roster.overhear(n, known, v, now)
 		}
 	}
 	x.mu.Unlock()

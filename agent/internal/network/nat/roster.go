@@ -49,7 +49,17 @@ type roster struct {
 
 type told struct {
 	state.Node
-	at time.Time
+	at       time.Time
+	hearsay  bool
+	replaces []state.Tunnel // the keys that were known before, if any
+}
+
+// overtakenBy reports whether the log has this contact, or other keys that the node has registered since.
+func (t told) overtakenBy(committed state.Node) bool {
+	if slices.Equal(committed.Tunnels, t.Tunnels) {
+		return reflect.DeepEqual(committed, t.Node)
+	}
+	return len(committed.Tunnels) > 0 && len(t.replaces) > 0 && !slices.Equal(committed.Tunnels, t.replaces)
 }
 
 func (r *roster) load() error {
@@ -83,7 +93,7 @@ func (r *roster) list(v state.View, current bool, now time.Time) list {
 	}
 	for name, t := range r.told {
 		e, _ := v.Enrolment(name)
-		if now.Sub(t.at) > toldFor || current && (e.Removed || v.FeatureLevel() >= state.LevelNAT && reflect.DeepEqual(t.Node, nodes[name])) {
+		if now.Sub(t.at) > toldFor || current && (e.Removed || v.FeatureLevel() >= state.LevelNAT && t.overtakenBy(nodes[name])) {
 			delete(r.told, name)
 		} else {
 			nodes[name] = t.Node
@@ -134,6 +144,24 @@ func (r *roster) tell(n state.Node, known []state.Node, v state.View, now time.T
 	if err := n.CheckTunnelKeys(known); err != nil {
 		return err
 	}
-	r.told[n.Name] = told{n.Contact(), now}
+	before, _ := list{Nodes: known}.find(n.Name)
+	t := told{Node: n.Contact(), at: now, replaces: before.Tunnels}
+	if earlier, ok := r.told[n.Name]; ok {
+		t.replaces = earlier.replaces
+	}
+	r.told[n.Name] = t
 	return nil
+}
+
+// overhear takes a contact that another node has passed on. That node may know less than this one, so what a node has said of
+// itself in the same round of questions stands.
+func (r *roster) overhear(n state.Node, known []state.Node, v state.View, now time.Time) {
+	if t, ok := r.told[n.Name]; ok && !t.hearsay && now.Sub(t.at) < exchangeTimeout {
+		return
+	}
+	if r.tell(n, known, v, now) == nil {
+		t := r.told[n.Name]
+		t.hearsay = true
+		r.told[n.Name] = t
+	}
 }

@@ -68,6 +68,43 @@ func TestAContactCountsUntilTheLogHasItOrItsNodeIsRemoved(t *testing.T) {
 	require.Zero(t, r.list(m.View(), true, now))
 }
 
+func TestAContactEndsWhenTheLogHasALaterOne(t *testing.T) {
+	fra, lost, now := contact("fra", "192.0.2.2", 2), contact("ams", "10.86.0.1", 1), time.Now()
+	restoring, running := contact("ams", "10.86.0.1", 3), contact("ams", "10.86.0.1", 4)
+	r, before := rosterOf(fra, t.TempDir()), meshOf(t, fra, lost).View()
+	for _, known := range []state.Node{lost, restoring} { // a node repeats its contact
+		require.NoError(t, r.tell(restoring, []state.Node{fra, known}, before, now))
+		require.Equal(t, []state.Node{restoring}, r.list(before, true, now).Nodes)
+	}
+	require.Equal(t, []state.Node{running}, r.list(meshOf(t, fra, running).View(), true, now).Nodes)
+}
+
+func TestAnEndpointCountsUntilTheLogHasIt(t *testing.T) {
+	fra, ams, now := contact("fra", "10.86.0.2", 2), contact("ams", "10.86.0.1", 1, "example.org"), time.Now()
+	r := rosterOf(fra, t.TempDir())
+	require.NoError(t, r.tell(ams, []state.Node{fra}, state.New().View(), now))
+	registered := contact("ams", "10.86.0.1", 1) // before the new mesh could record endpoints
+	require.Equal(t, []state.Node{ams}, r.list(meshOf(t, fra, registered).View(), true, now).Nodes)
+}
+
+func TestAMemberMayBecomeTheFirstNodeBehindNAT(t *testing.T) {
+	ams, hidden, now := contact("ams", "192.0.2.1", 1), contact("fra", "10.86.0.2", 2), time.Now()
+	r, v := rosterOf(ams, t.TempDir()), meshOf(t, ams, contact("fra", "192.0.2.2", 2)).View()
+	require.NoError(t, r.tell(hidden, []state.Node{ams}, v, now))
+	require.Equal(t, []state.Node{hidden}, r.list(v, true, now).Nodes)
+}
+
+func TestAnotherNodesAnswerDoesNotUndoANodesOwn(t *testing.T) {
+	nyc, stale, own, now := contact("nyc", "10.86.0.3", 3), contact("ams", "192.0.2.1", 1), contact("ams", "192.0.2.1", 2), time.Now()
+	r, v, known := rosterOf(nyc, t.TempDir()), meshOf(t, nyc, stale).View(), []state.Node{nyc, stale}
+	require.NoError(t, r.tell(own, known, v, now))
+	r.overhear(stale, known, v, now)
+	require.Equal(t, []state.Node{own}, r.list(v, true, now).Nodes)
+	next, later := contact("ams", "192.0.2.1", 4), now.Add(exchangeTimeout)
+	r.overhear(next, known, v, later)
+	require.Equal(t, []state.Node{next}, r.list(v, true, later).Nodes, "in a later round, in which ams does not answer")
+}
+
 func TestAContactCannotDrawAnothersTraffic(t *testing.T) {
 	ams, fra := contact("ams", "192.0.2.1", 1), contact("fra", "10.86.0.2", 2)
 	v, r, leap := meshOf(t, ams, fra).View(), rosterOf(ams, t.TempDir()), contact("nyc", "10.86.0.3", 3)
