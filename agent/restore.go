@@ -21,17 +21,24 @@ import (
 // TunnelWait is how long WithTunnels waits for nodes behind NAT. They look for a lost server twice a minute.
 const TunnelWait = 45 * time.Second
 
-// WithTunnels calls f while a host without an agent has tunnels to the nodes of a mesh, and then removes them. It is for restoring a
-// backup, whose state is v.
-func WithTunnels(ctx context.Context, c configs.Config, identity *transport.Identity, v state.View, f func() error) (err error) {
-	if c.StateDir, err = os.MkdirTemp("", "drover-tunnels-"); err != nil {
+// WithTunnels calls f while a host without an agent has tunnels to the nodes of a mesh. It is for restoring a backup, whose state is v.
+// An empty host is left as it was. A host with pods keeps its network, and the tunnels and keys that their traffic uses.
+func WithTunnels(ctx context.Context, c configs.Config, identity *transport.Identity, v state.View, hasPods bool, f func() error) (err error) {
+	if !hasPods {
+		if c.StateDir, err = os.MkdirTemp("", "drover-tunnels-"); err != nil {
+			return err
+		}
+		c.RunDir = c.StateDir
+		defer func() {
+			later := context.WithoutCancel(ctx)
+			err = errors.Join(err, tunnel.StopTraversal(later, c.RunDir), tunnel.Sweep(), route.Sweep(later, route.Config{}), os.RemoveAll(c.StateDir))
+		}()
+	}
+	if err := os.MkdirAll(c.RunDir, 0o700); err != nil { // a reboot has removed it
 		return err
 	}
-	c.RunDir, c.NodeCIDR = c.StateDir, v.Network().NodeCIDR
-	log, later := slog.New(slog.DiscardHandler), context.WithoutCancel(ctx)
-	defer func() {
-		err = errors.Join(err, tunnel.StopTraversal(later, c.RunDir), tunnel.Sweep(), route.Sweep(later, route.Config{}), os.RemoveAll(c.StateDir))
-	}()
+	c.NodeCIDR = v.Network().NodeCIDR
+	log := slog.New(slog.DiscardHandler)
 	devices, err := routing.Open(ctx, c, nil, log)
 	if err != nil {
 		return err

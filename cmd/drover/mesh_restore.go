@@ -158,7 +158,7 @@ func (n *meshRestorer) install(ctx context.Context, a *backup.Archive, config co
 	restore := backup.Restore{Archive: a, Key: key, Addr: config.Address.Addr(), Lost: n.lost, Now: time.Now()}
 	restore.Through = func(identity *transport.Identity, v state.View, survey func() error) error {
 		n.waiting(fmt.Sprintf("nodes behind NAT need up to %v to find this host", agent.TunnelWait))
-		return agent.WithTunnels(ctx, config, identity, v, survey)
+		return agent.WithTunnels(ctx, config, identity, v, len(podsIn(config.StateDir)) > 0, survey)
 	}
 	plan, err := restore.Plan(ctx, files.draft)
 	if err != nil {

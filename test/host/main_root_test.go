@@ -60,7 +60,7 @@ func runAll(m *testing.M) (code int, err error) {
 		benchName, alarmName, lossyName, followName, shotName, shortName, longName, initName, rebootName, emptyName, powerName, absentName, localName,
 		leftName, readerName, updateName, offlineName, aloneName, quotaName, standbyName, sqliteName, exampleName,
 		natPairsName, natTroubleName, natShownName, natBootName, natRefusedName, natJoinName, natFirstName, natRestoreName, natShareName, natLaterName,
-		natDrillName, natNarrowName, natSilentName, farName, farStrictName, earlyLostName, lostTargetName, slowDiskName, firewalldName, vpnName,
+		natOwnName, natDrillName, natNarrowName, natSilentName, farName, farStrictName, earlyLostName, lostTargetName, slowDiskName, firewalldName, vpnName,
 	}, meshNames...)
 	before, err := lab.Snapshot(labs...)
 	if err != nil {
@@ -154,6 +154,7 @@ var (
 	natRestoreName = testlab.Name("natold")
 	natShareName   = testlab.Name("share")
 	natLaterName   = testlab.Name("later")
+	natOwnName     = testlab.Name("natown")
 	natDrillName   = testlab.Name("natcut")
 	natNarrowName  = testlab.Name("narrow")
 	natSilentName  = testlab.Name("silent")

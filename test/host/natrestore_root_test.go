@@ -14,14 +14,21 @@ import (
 	"github.com/drover-mesh/drover/test/workload"
 )
 
+// backUpAms makes a backup, and returns the command that restores it.
+func (m *mesh) backUpAms(t *testing.T) (restore []string) {
+	t.Helper()
+	file, passphrase := filepath.Join(t.TempDir(), "prod.age"), filepath.Join(t.TempDir(), "passphrase")
+	require.NoError(t, os.WriteFile(passphrase, []byte("only for this test mesh\n"), 0o600))
+	m.do(t, "ams", "mesh", "backup", file, "--passphrase-file", passphrase)
+	return []string{"mesh", "restore", file, "--passphrase-file", passphrase}
+}
+
 // restoreAfterJoin backs up a mesh of ams and fra, lets nyc join with a pod, loses ams, and restores it on the host sin.
 func (m *mesh) restoreAfterJoin(t *testing.T, lost func()) {
 	t.Helper()
 	m.startNode(t, "ams")
 	m.settle(t, "fra", "ams")
-	file, passphrase := filepath.Join(t.TempDir(), "prod.age"), filepath.Join(t.TempDir(), "passphrase")
-	require.NoError(t, os.WriteFile(passphrase, []byte("only for this test mesh\n"), 0o600))
-	m.do(t, "ams", "mesh", "backup", file, "--passphrase-file", passphrase)
+	restore := m.backUpAms(t)
 	m.settle(t, "nyc", "ams")
 	require.NoError(t, m.load(t.Context(), "ams", "redis", images["redis"]))
 	pod := m.run(t, "nyc", workload.Redis)
@@ -39,7 +46,7 @@ func (m *mesh) restoreAfterJoin(t *testing.T, lost func()) {
 		}
 		return err
 	})
-	require.Contains(t, m.do(t, "sin", "mesh", "restore", file, "--passphrase-file", passphrase), "pod redis: new")
+	require.Contains(t, m.do(t, "sin", restore...), "pod redis: new")
 	require.NotRegexp(t, `10\.86\.|drover`, m.inSite(t, "sin", "ip address; ip rule; ip route show table all"))
 	m.startNode(t, "sin")
 	counter.Start()
@@ -64,4 +71,26 @@ func TestBackupFromBeforeTheFirstNATIsRestored(t *testing.T) {
 		m.inSite(t, "nyc", `sed -i '/^joinEndpoints/s/10.77.1.1/10.77.4.1/' /etc/drover/agent.yaml; grep -q 10.77.4.1 /etc/drover/agent.yaml`)
 		m.kill(t, "nyc")
 	})
+}
+
+func TestRestoreBehindNATSparesThePodsOfItsHost(t *testing.T) {
+	m := bareBehindNAT(t, natOwnName, lab.Cloud, lab.Home)
+	m.do(t, "ams", "mesh", "init", "--overlay", "wireguard", "--endpoint", "ams")
+	m.startNode(t, "ams")
+	m.settle(t, "fra", "ams")
+	require.NoError(t, m.load(t.Context(), "ams", "redis", images["redis"]))
+	pod := m.run(t, "ams", workload.Redis)
+	counter, err := workload.NewCounter(t.Context(), m.Dialer("fra"), pod.Address+":6379")
+	require.NoError(t, err)
+	require.NoError(t, counter.Fill(t.Context(), 1<<16))
+	restore := m.backUpAms(t)
+
+	counter.Start()
+	require.NoError(t, m.StopAgent(t.Context(), "ams"))
+	m.forget("ams")
+	m.do(t, "ams", "mesh", "leave", "--force")
+	m.do(t, "ams", restore...)
+	m.startNode(t, "ams")
+	m.do(t, "ams", "migrate", "redis", "--to", "fra")
+	m.requireUnharmed(t, counter)
 }
