@@ -145,7 +145,9 @@ func lookNetwork(add func(kind, name string)) error {
 	if err != nil {
 		return fmt.Errorf("listing links: %w", err)
 	}
+	names := map[int]string{} // a device that is made again has another index
 	for _, l := range links {
+		names[l.Attrs().Index] = l.Attrs().Name
 		add("link", fmt.Sprintf("%s (%s)", l.Attrs().Name, l.Type()))
 	}
 	addresses, err := netlink.AddrList(nil, unix.AF_UNSPEC)
@@ -153,7 +155,7 @@ func lookNetwork(add func(kind, name string)) error {
 		return fmt.Errorf("listing addresses: %w", err)
 	}
 	for _, a := range addresses {
-		add("address", fmt.Sprintf("%s on %d", a.IPNet, a.LinkIndex))
+		add("address", fmt.Sprintf("%s on %s", a.IPNet, names[a.LinkIndex]))
 	}
 	for _, family := range []int{unix.AF_INET, unix.AF_INET6} {
 		// Table "unspec" is all of them; cached clones are no routes of anyone's.
@@ -162,7 +164,7 @@ func lookNetwork(add func(kind, name string)) error {
 			return fmt.Errorf("listing routes: %w", err)
 		}
 		for _, r := range routes {
-			add("route", r.String())
+			add("route", strings.Replace(r.String(), fmt.Sprint("Ifindex: ", r.LinkIndex), "Device: "+names[r.LinkIndex], 1))
 		}
 		rules, err := netlink.RuleList(family)
 		if err != nil {
