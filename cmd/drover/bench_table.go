@@ -118,11 +118,14 @@ func tableRow(r migration.Result, err error) string {
 		return "| " + strings.Join(append(cells, "failed: "+strings.Join(strings.Fields(fmt.Sprint(err)), " ")), " | ") + " |" + strings.Repeat(" |", 10)
 	}
 	m := r.Median
-	throughput := "-"
+	floor, throughput := "-", "-" // --same-pod measures neither
+	if m.FloorMS > 0 {
+		floor = ui.Milliseconds(m.FloorMS)
+	}
 	if m.Throughput != nil {
 		throughput = fmt.Sprintf("%.0f %%", *m.Throughput)
 	}
-	cells = append(cells, ui.Milliseconds(m.ClientGapMS), ui.Milliseconds(m.FloorMS), ui.Milliseconds(m.DowntimeMS),
+	cells = append(cells, ui.Milliseconds(m.ClientGapMS), floor, ui.Milliseconds(m.DowntimeMS),
 		ui.Duration(m.TotalMS), fmt.Sprintf("%.2f x", linkShare(r)), fmt.Sprintf("%.2f x", sentShare(m)), units.Size(m.FrozenBytes),
 		fmt.Sprint(m.Rounds), throughput, units.Size(m.AgentPeakRSS)+" ("+units.Size(m.AgentPeakOwn)+")", correctness(*m))
 	return "| " + strings.Join(cells, " | ") + " |"

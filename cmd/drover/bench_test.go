@@ -68,6 +68,12 @@ func TestBenchTableIsPutIntoItsPage(t *testing.T) {
 	require.Error(t, err)
 }
 
+func TestBenchTableShowsNoFigureThatWasNotMeasured(t *testing.T) {
+	r := measured()
+	r.Median.FloorMS = 0
+	require.Contains(t, tableRow(r, nil), "| 231 ms | - | 180 ms |")
+}
+
 func TestBenchCases(t *testing.T) {
 	cases, err := benchCases(migration.Options{Runs: 3})
 	require.NoError(t, err)
