@@ -34,7 +34,7 @@ func WithTunnels(ctx context.Context, c configs.Config, identity *transport.Iden
 			err = errors.Join(err, tunnel.StopTraversal(later, c.RunDir), tunnel.Sweep(), route.Sweep(later, route.Config{}), os.RemoveAll(c.StateDir))
 		}()
 	}
-	if err := os.MkdirAll(c.RunDir, 0o700); err != nil { // a reboot has removed it
+	if err := os.MkdirAll(c.RunDir, 0o700); err != nil { // the run directory is missing after a reboot
 		return err
 	}
 	c.NodeCIDR = v.Network().NodeCIDR

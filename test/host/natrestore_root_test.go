@@ -23,6 +23,17 @@ func (m *mesh) backUpAms(t *testing.T) (restore []string) {
 	return []string{"mesh", "restore", file, "--passphrase-file", passphrase}
 }
 
+// redisWithClientAtFra loads the image, starts a Redis on a site, and fills it from fra.
+func (m *mesh) redisWithClientAtFra(t *testing.T, site string) *workload.Counter {
+	t.Helper()
+	require.NoError(t, m.load(t.Context(), "ams", "redis", images["redis"]))
+	pod := m.run(t, site, workload.Redis)
+	counter, err := workload.NewCounter(t.Context(), m.Dialer("fra"), pod.Address+":6379")
+	require.NoError(t, err)
+	require.NoError(t, counter.Fill(t.Context(), 1<<16))
+	return counter
+}
+
 // restoreAfterJoin backs up a mesh of ams and fra, lets nyc join with a pod, loses ams, and restores it on the host sin.
 func (m *mesh) restoreAfterJoin(t *testing.T, lost func()) {
 	t.Helper()
@@ -30,11 +41,7 @@ func (m *mesh) restoreAfterJoin(t *testing.T, lost func()) {
 	m.settle(t, "fra", "ams")
 	restore := m.backUpAms(t)
 	m.settle(t, "nyc", "ams")
-	require.NoError(t, m.load(t.Context(), "ams", "redis", images["redis"]))
-	pod := m.run(t, "nyc", workload.Redis)
-	counter, err := workload.NewCounter(t.Context(), m.Dialer("fra"), pod.Address+":6379")
-	require.NoError(t, err)
-	require.NoError(t, counter.Fill(t.Context(), 1<<16))
+	counter := m.redisWithClientAtFra(t, "nyc")
 
 	require.NoError(t, m.Crash(t.Context(), "ams"))
 	m.forget("ams")
@@ -50,7 +57,7 @@ func (m *mesh) restoreAfterJoin(t *testing.T, lost func()) {
 	require.NotRegexp(t, `10\.86\.|drover`, m.inSite(t, "sin", "ip address; ip rule; ip route show table all"))
 	m.startNode(t, "sin")
 	counter.Start()
-	m.do(t, "fra", "migrate", "redis", "--to", "ams") // both others need the keys of its agent, not those of the restore
+	m.do(t, "fra", "migrate", "redis", "--to", "ams") // works only if fra and nyc have dropped the restore's temporary tunnel keys
 	m.requireUnharmed(t, counter)
 }
 
@@ -78,11 +85,7 @@ func TestRestoreBehindNATSparesThePodsOfItsHost(t *testing.T) {
 	m.do(t, "ams", "mesh", "init", "--overlay", "wireguard", "--endpoint", "ams")
 	m.startNode(t, "ams")
 	m.settle(t, "fra", "ams")
-	require.NoError(t, m.load(t.Context(), "ams", "redis", images["redis"]))
-	pod := m.run(t, "ams", workload.Redis)
-	counter, err := workload.NewCounter(t.Context(), m.Dialer("fra"), pod.Address+":6379")
-	require.NoError(t, err)
-	require.NoError(t, counter.Fill(t.Context(), 1<<16))
+	counter := m.redisWithClientAtFra(t, "ams")
 	restore := m.backUpAms(t)
 
 	counter.Start()
