@@ -12,8 +12,8 @@ import (
 // ErrNoRoom means that files don't fit on the disk under an image.
 var ErrNoRoom = errors.New("not enough disk space to keep inode numbers")
 
-// imageJournal is the most that an image's journal takes.
-const imageJournal = 64 << 20
+// ImageJournal is the most that an image's journal takes.
+const ImageJournal = 64 << 20
 
 // CheckImageRoom fails with ErrNoRoom unless the image that dir has, or would get, can grow by that many bytes.
 func CheckImageRoom(dir string, bytes int64) error {
@@ -21,7 +21,7 @@ func CheckImageRoom(dir string, bytes int64) error {
 	if err != nil {
 		return err
 	}
-	need := bytes + imageJournal + Reserve
+	need := bytes + ImageJournal + Reserve
 	free, err := Free(under.Dir)
 	if err == nil && free < need {
 		return fmt.Errorf("%w: copying files to the image of %s needs %d MiB, and %d MiB are free", ErrNoRoom, dir, need>>20, free>>20)

@@ -23,6 +23,8 @@ type Destination struct {
 	ApplyTree func(ctx context.Context, r io.Reader, dir string) error // applies a snapshot, as volumes.Apply does
 	// Number is called before a snapshot with inode numbers is applied; see [Number].
 	Number func(ctx context.Context, dir string, l inodes.Layout) error
+
+	paused func() // called when the generation turns out to be a move's last; may be nil
 }
 
 // Apply applies a generation to the pod's files on this node.
@@ -51,7 +53,10 @@ func (s *Syncer) ApplyWithinLimit(ctx context.Context, p state.Pod, r io.Reader)
 }
 
 func (s *Syncer) applyMetered(ctx context.Context, p state.Pod, to Destination, r io.Reader) (written int64, err error) {
-	in := &meteredReader{check: func() error { return cmp.Or(checkImages(to.Dirs), s.Quota.Admit(ctx, 0, "the pod's files")) }}
+	in := new(meteredReader)
+	checkSpace := func() error { return checkImages(to.Dirs) }
+	to.paused = func() { checkSpace = func() error { return checkImagesUnsynced(to.Dirs, in.total) } }
+	in.check = func() error { return cmp.Or(checkSpace(), s.Quota.Admit(ctx, 0, "the pod's files")) }
 	to.ApplyTree = func(ctx context.Context, r io.Reader, dir string) error {
 		return volumes.ApplyCounted(ctx, r, dir, in.count)
 	}
@@ -61,7 +66,7 @@ func (s *Syncer) applyMetered(ctx context.Context, p state.Pod, to Destination, 
 		return cmp.Or(in.err, err)
 	})
 	if err == nil && anyImageShortOfSpace(to.Dirs) { // the next sync may come only after the pod has resumed
-		err = checkImages(to.Dirs)
+		err = checkSpace()
 	}
 	return in.total, err
 }
@@ -69,7 +74,8 @@ func (s *Syncer) applyMetered(ctx context.Context, p state.Pod, to Destination, 
 // destination returns the locations of a pod's files on this node.
 func (s *Syncer) destination(p state.Pod) (Destination, error) {
 	dirs, err := s.Driver.MakeDirs(p)
-	return Destination{Paths(dirs), func(container string) string { return s.Driver.LogFile(p.UID, container) }, volumes.Apply, Number}, err
+	logFile := func(container string) string { return s.Driver.LogFile(p.UID, container) }
+	return Destination{Dirs: Paths(dirs), LogFile: logFile, ApplyTree: volumes.Apply, Number: Number}, err
 }
 
 // Paths maps the names of directories to their paths.
@@ -95,6 +101,9 @@ func (d Destination) sections(ctx context.Context, p state.Pod, r io.Reader) err
 		var s section
 		if err := (wire.Message{Type: t, Body: payload}).Decode(&s); err != nil {
 			return err
+		}
+		if s.Paused && d.paused != nil {
+			d.paused()
 		}
 		switch {
 		case t == frame.Tree && d.Dirs[s.Name] != "":

@@ -39,6 +39,8 @@ type section struct {
 	Offset int64  `json:"offset,omitempty"` // byte offset in the log; data from there on is replaced
 	// Inodes is set for a directory whose snapshot has inode numbers. Older agents ignore both.
 	Inodes *inodes.Layout `json:"inodes,omitempty"`
+	// Paused is set in the last generation of a move, for which the pod's clients wait.
+	Paused bool `json:"paused,omitempty"`
 }
 
 // maxDirs limits the directories in a description. A pod has one for each container and volume.

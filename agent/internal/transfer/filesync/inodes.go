@@ -2,7 +2,6 @@ package filesync
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
@@ -123,51 +122,4 @@ func Number(ctx context.Context, dir string, l inodes.Layout) error {
 		return nil
 	}
 	return disk.EnsureImage(ctx, dir, l)
-}
-
-// checkImages fails if the disk under an image is almost full. The image itself would accept more, and fail to write it later.
-func checkImages(dirs map[string]string) error {
-	for _, dir := range dirs {
-		if !inodes.OnImage(dir) {
-			continue
-		}
-		if err := volumes.SyncFS(dir); err != nil {
-			return err
-		}
-		under, err := disk.Of(dir)
-		if err != nil {
-			return err
-		}
-		if free, err := disk.Free(under.Dir); err != nil {
-			return err
-		} else if free < disk.Reserve {
-			return fmt.Errorf("disk is almost full: %d MiB are left for %s, and %d MiB must stay free", free>>20, dir, disk.Reserve>>20)
-		}
-	}
-	return nil
-}
-
-// syncImages writes out the directories that are on images. Only that shows whether the disk under them had room.
-func syncImages(dirs map[string]string) error {
-	for _, dir := range dirs {
-		if !inodes.OnImage(dir) {
-			continue
-		}
-		if err := volumes.SyncFS(dir); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// ampleSpace is far more than a move leaves unwritten on an image. With that much free, the pause need not wait for a sync.
-const ampleSpace = 1 << 30
-
-func anyImageShortOfSpace(dirs map[string]string) bool {
-	for _, dir := range dirs {
-		if inodes.OnImage(dir) && disk.CheckImageRoom(dir, ampleSpace) != nil {
-			return true
-		}
-	}
-	return false
 }

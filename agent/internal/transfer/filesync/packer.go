@@ -43,6 +43,8 @@ type Packer struct {
 	DedupRounds int
 	// packed is set by the first generation.
 	packed bool
+	// final is set by the last generation of a move.
+	final bool
 	// lastPause is when the pod was last paused, so that no write was in progress.
 	lastPause time.Time
 	policy    fileid.Policy
@@ -98,6 +100,7 @@ func (p *Packer) PackLast(ctx context.Context, w io.Writer, dumped <-chan struct
 	if err := p.syncer.Sharing.Await(ctx, p.move, sharing.Frozen); err != nil {
 		return err
 	}
+	p.final = true
 	dirs, used, err := p.scanFrozen(ctx)
 	if err != nil {
 		return err
@@ -221,7 +224,7 @@ func syncDirs(dirs []driver.Dir) error {
 
 func (p *Packer) packDir(ctx context.Context, w io.Writer, t driver.Dir, used inUse) (err error) {
 	hints := volumes.Hints{Force: used.mappedIn(t), Open: used.open, NoRenames: p.Legacy, NoCopies: p.Legacy || p.DedupRounds <= 0}
-	header := section{Name: t.Name}
+	header := section{Name: t.Name, Paused: p.final}
 	p.numbered[t.Name].describe(&header, &hints, p.Last[t.Name])
 	if err := wire.WriteMessage(w, frame.Tree, header); err != nil {
 		return err
