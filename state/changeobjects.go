@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"slices"
+	"time"
 
 	"github.com/drover-mesh/drover/state/internal/table"
 )
@@ -45,12 +47,22 @@ type StatusChange struct {
 	Key    ObjectKey    `json:"key"`
 	UID    string       `json:"uid"`
 	Status ObjectStatus `json:"status"`
+	// LastRun is for a CronJob, and must be the Started of its stored status. The UID and the observed generation must match too.
+	// Otherwise the command is refused, so that a run starts once even if two leaders decide on it.
+	LastRun time.Time `json:"lastRun,omitzero"`
 }
 
 // Kind implements [Command].
 func (ChangeObjects) Kind() Kind { return KindChangeObjects }
 
 func (c ChangeObjects) requires() (FeatureLevel, string) {
+	if slices.ContainsFunc(c.Put, func(o Object) bool { return o.Kind == ObjectCronJob || o.Owner.Kind == ObjectCronJob }) ||
+		slices.ContainsFunc(c.Status, func(s StatusChange) bool { return s.Key.Kind == ObjectCronJob || !s.LastRun.IsZero() }) {
+		return LevelOperations, "a CronJob"
+	}
+	if slices.ContainsFunc(c.Put, func(o Object) bool { return o.Kind == ObjectRevision || o.Owner.Kind == ObjectRevision }) {
+		return LevelOperations, "keeping earlier templates"
+	}
 	for _, o := range c.Put {
 		if o.Kind == ObjectNamespace || o.Kind == ObjectBudget {
 			return LevelWorkloads, "a " + string(o.Kind)
@@ -111,7 +123,11 @@ func (c ChangeObjects) apply(m *Machine) Result {
 		}
 	}
 	for _, s := range c.Status {
-		if o, ok := draft.View().Object(s.Key); ok && o.UID == s.UID {
+		o, ok := draft.View().Object(s.Key)
+		if s.Key.Kind == ObjectCronJob && (o.Version() != ObjectVersion{s.UID, s.Status.ObservedGeneration} || !o.Status.Started.Equal(s.LastRun)) {
+			return refused("%s", changedMeanwhile(s.Key))
+		}
+		if ok && o.UID == s.UID {
 			o.Status = s.Status.Canonical()
 			if reason := o.refusal(); reason != "" {
 				return refused("%s", reason)
@@ -186,7 +202,7 @@ func (v View) checkRelations(o Object) (reason string) {
 	if reason := o.Owner.refusal(); reason != "" {
 		return reason
 	}
-	if !o.Key().hasMeshName() || o.Owner.hasMeshName() { // rules out cycles
+	if !o.Owner.canOwn(o.Key()) {
 		return fmt.Sprintf("%s can't own %s", o.Owner, o.Key())
 	}
 	if _, ok := v.Object(o.Owner); !ok {
@@ -197,7 +213,7 @@ func (v View) checkRelations(o Object) (reason string) {
 
 func (m *Machine) deleteObject(o Object) {
 	m.dropObject(o)
-	for _, owned := range m.View().ObjectsOwnedBy(o.Key()) {
+	for _, owned := range m.View().objectsIn(m.t.objectsByOwner, o.Key().id()) {
 		m.deleteObject(owned)
 	}
 	if o.Kind != ObjectPod {

@@ -46,7 +46,7 @@ func everyCommand() []Command {
 		ChangeObjects{
 			[]ObjectRef{{ObjectKey{ObjectJob, "shop", "old"}, "o-2", 3}},
 			[]Object{{Kind: ObjectSecret, Namespace: "shop", Name: "db", UID: "o-1", Manifest: json.RawMessage(`{}`)}},
-			[]StatusChange{{ObjectKey{ObjectSecret, "shop", "db"}, "o-1", ObjectStatus{Reason: "why"}}},
+			[]StatusChange{{ObjectKey{ObjectSecret, "shop", "db"}, "o-1", ObjectStatus{Reason: "why"}, time.Unix(7, 0).UTC()}},
 			true,
 		},
 		ReplacePod{"redis", "u-1", ObjectVersion{"o-1", 2}},

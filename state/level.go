@@ -42,9 +42,11 @@ const (
 	LevelNAT FeatureLevel = 11
 	// LevelHandover adds [Arm] and [Disarm], with [Reserve.Armable] and [Abort.Node], and [ForgetNode.EndMoves].
 	LevelHandover FeatureLevel = 12
+	// LevelOperations adds [ObjectCronJob] with [StatusChange.LastRun], and [ObjectRevision].
+	LevelOperations FeatureLevel = 13
 
 	// MaxFeatureLevel is the highest level that this build understands. A command's result must never depend on it.
-	MaxFeatureLevel = LevelHandover
+	MaxFeatureLevel = LevelOperations
 )
 
 // levelMark precedes the level at the end of [Node.Version]. Agents of the first release reject unknown fields but accept any version,

@@ -28,13 +28,16 @@ const (
 	ObjectNetworkPolicy ObjectKind = "NetworkPolicy"
 	ObjectNamespace     ObjectKind = "Namespace"
 	ObjectBudget        ObjectKind = "PodDisruptionBudget"
+	ObjectCronJob       ObjectKind = "CronJob"
+	// ObjectRevision is an earlier pod template of the workload that owns it.
+	ObjectRevision ObjectKind = "ControllerRevision"
 )
 
 // ObjectKinds returns all kinds. Those that a pod may refer to come first.
 func ObjectKinds() []ObjectKind {
 	return []ObjectKind{
-		ObjectNamespace, ObjectConfigMap, ObjectSecret, ObjectClaim, ObjectService, ObjectNetworkPolicy, ObjectBudget,
-		ObjectPod, ObjectDeployment, ObjectStatefulSet, ObjectDaemonSet, ObjectJob,
+		ObjectNamespace, ObjectConfigMap, ObjectSecret, ObjectClaim, ObjectService, ObjectNetworkPolicy, ObjectBudget, ObjectRevision,
+		ObjectPod, ObjectDeployment, ObjectStatefulSet, ObjectDaemonSet, ObjectJob, ObjectCronJob,
 	}
 }
 
@@ -63,6 +66,18 @@ func (k ObjectKey) String() string { return string(k.Kind) + " " + QualifiedName
 func (k ObjectKey) id() string { return string(k.Kind) + " " + k.Namespace + " " + k.Name }
 
 func (k ObjectKey) hasMeshName() bool { return k.Kind == ObjectPod || k.Kind == ObjectClaim }
+
+// canOwn rules out cycles.
+func (k ObjectKey) canOwn(owned ObjectKey) bool {
+	switch owned.Kind {
+	case ObjectJob:
+		return k.Kind == ObjectCronJob
+	case ObjectRevision:
+		return k.Kind.HasRevisions()
+	default:
+		return owned.hasMeshName() && !k.hasMeshName()
+	}
+}
 
 func (k ObjectKey) refusal() string {
 	if !slices.Contains(ObjectKinds(), k.Kind) {
@@ -127,6 +142,7 @@ type ObjectStatus struct {
 	Succeeded int `json:"succeeded,omitempty"`
 	Failed    int `json:"failed,omitempty"`
 	// Started and Finished are the times of a Job or of its pod. Started of a Deployment is when its change last made progress.
+	// Of a CronJob, Started is the scheduled time of the latest run that has started or was missed, and Finished of the latest that has started.
 	Started  time.Time `json:"started,omitzero"`
 	Finished time.Time `json:"finished,omitzero"`
 }
@@ -151,6 +167,19 @@ func (v View) ObjectNamed(kind ObjectKind, qualified string) (Object, bool) {
 	return v.Object(ObjectKey{Kind: kind, Namespace: DefaultNamespace, Name: qualified})
 }
 
+// FindObject returns the object that a user names. The namespace may be empty, and the name may be the NAME.NAMESPACE that the
+// commands print.
+func (v View) FindObject(kind ObjectKind, namespace, name string) (Object, bool) {
+	o, ok := v.Object(ObjectKey{Kind: kind, Namespace: cmp.Or(namespace, DefaultNamespace), Name: name})
+	if ok {
+		return o, true
+	}
+	if o, ok = v.ObjectNamed(kind, name); ok && (namespace == "" || namespace == o.Namespace) {
+		return o, true
+	}
+	return Object{}, false
+}
+
 // Objects returns the objects of a kind, or all objects for "", sorted by kind, namespace and name.
 func (v View) Objects(kind ObjectKind) []Object {
 	if kind == "" {
@@ -159,9 +188,9 @@ func (v View) Objects(kind ObjectKind) []Object {
 	return v.objectsIn(v.t.objectsByKind, string(kind))
 }
 
-// ObjectsOwnedBy returns the objects with that owner, sorted like [View.Objects].
+// ObjectsOwnedBy returns the objects with that owner, sorted like [View.Objects]. It leaves out [View.Revisions].
 func (v View) ObjectsOwnedBy(owner ObjectKey) []Object {
-	return v.objectsIn(v.t.objectsByOwner, owner.id())
+	return slices.DeleteFunc(v.objectsIn(v.t.objectsByOwner, owner.id()), func(o Object) bool { return o.Kind == ObjectRevision })
 }
 
 func (v View) objectsIn(index nameIndex, group string) (objects []Object) {

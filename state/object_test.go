@@ -64,7 +64,7 @@ func TestAnObjectChangesOnlyFromTheGenerationThatWasRead(t *testing.T) {
 	require.Equal(t, o, stored(t, m, o), "the same manifest changes nothing")
 	refuses(t, m, putObjects(fresh), "Job sum.shop was changed by another request")
 
-	must(t, m, ChangeObjects{Status: []StatusChange{{o.Key(), o.UID, ObjectStatus{Ready: 2}}, {o.Key(), "older", ObjectStatus{Ready: 9}}}})
+	must(t, m, ChangeObjects{Status: []StatusChange{{Key: o.Key(), UID: o.UID, Status: ObjectStatus{Ready: 2}}, {Key: o.Key(), UID: "older", Status: ObjectStatus{Ready: 9}}}})
 	o.Manifest = json.RawMessage(`{"a":2}`)
 	next := stored(t, m, o)
 	require.EqualValues(t, 2, next.Generation)
@@ -110,7 +110,7 @@ func TestBatchesFitTheLog(t *testing.T) {
 			o.Manifest = json.RawMessage(`{"a":"` + strings.Repeat("<", MaxObject-8) + `"}`)
 		}
 		all.Put = append(all.Put, o)
-		all.Status = append(all.Status, StatusChange{o.Key(), o.UID, ObjectStatus{Reason: strings.Repeat("\x01", 2*maxReason)}})
+		all.Status = append(all.Status, StatusChange{Key: o.Key(), UID: o.UID, Status: ObjectStatus{Reason: strings.Repeat("\x01", 2*maxReason)}})
 	}
 	tried, r := m.View().Try(all)
 	require.True(t, r.OK, r.Reason)

@@ -62,7 +62,7 @@ func (v View) sizeLimit(c Command) int {
 	switch c := c.(type) {
 	case ChangeObjects:
 		byUser := func(o Object) bool {
-			return o.Owner == (ObjectKey{}) && len(o.Manifest) > len(table.At(v.t.objects, o.Key().id()).Manifest)
+			return (o.Owner == ObjectKey{} || o.Kind == ObjectRevision) && len(o.Manifest) > len(table.At(v.t.objects, o.Key().id()).Manifest)
 		}
 		if c.Resealed || len(c.Put) == 0 {
 			return 0

@@ -53,7 +53,7 @@ func ofJob(t *testing.T, m *Machine, c CreatePod) (finish Command) {
 	o = stored(t, m, o)
 	c.Object = o.Version()
 	must(t, m, c)
-	return ChangeObjects{Status: []StatusChange{{o.Key(), o.UID, ObjectStatus{Finished: time.Unix(7, 0)}}}}
+	return ChangeObjects{Status: []StatusChange{{Key: o.Key(), UID: o.UID, Status: ObjectStatus{Finished: time.Unix(7, 0)}}}}
 }
 
 func requireHolder(t *testing.T, m *Machine, node, pod string) {
