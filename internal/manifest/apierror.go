@@ -1,6 +1,7 @@
 package manifest
 
 import (
+	"errors"
 	"strings"
 
 	"github.com/drover-mesh/drover/agent/api"
@@ -13,6 +14,9 @@ func APIError(err error) *api.Error {
 	for _, m := range Mistakes(err) {
 		where := (&yamlfile.Error{File: m.File, Line: m.Line, Path: m.Path}).Error()
 		e.Violations = append(e.Violations, api.Violation{Field: strings.TrimSuffix(where, ": "), Why: strings.TrimPrefix(m.Error(), where)})
+	}
+	if _, ok := errors.AsType[skippable](err); ok {
+		e.Cure += "; --skip-unsupported leaves out the kinds that drover does not support"
 	}
 	if len(e.Violations) == 0 {
 		e.Why = err.Error()

@@ -55,7 +55,19 @@ func Parse(files []File, namespace string) (Set, error) {
 
 // ParseAt is [Parse] for a mesh of that feature level. What its older agents would ignore is dropped, with a notice.
 func ParseAt(files []File, namespace string, level state.FeatureLevel) (Set, error) {
-	r := reader{level: level, namespace: namespace, seen: map[[3]string]Object{}}
+	return Options{Namespace: namespace}.Parse(files, level)
+}
+
+// Options say how an input is read.
+type Options struct {
+	Namespace string // see [Parse]
+	// SkipUnsupported leaves out objects of kinds that drover does not have, with a notice.
+	SkipUnsupported bool
+}
+
+// Parse is [ParseAt] with options.
+func (o Options) Parse(files []File, level state.FeatureLevel) (Set, error) {
+	r := reader{level: level, namespace: o.Namespace, skips: o.SkipUnsupported, seen: map[[3]string]Object{}}
 	size := 0
 	for _, f := range files {
 		if size += len(f.Data); size > MaxSize {
@@ -64,6 +76,9 @@ func ParseAt(files []File, namespace string, level state.FeatureLevel) (Set, err
 		if err := r.file(f); err != nil {
 			return Set{}, errors.Join(append(r.mistakes, err)...)
 		}
+	}
+	if r.unsupported {
+		return Set{}, skippable{r.mistakes}
 	}
 	if len(r.mistakes) > 0 {
 		return Set{}, errors.Join(r.mistakes...)
@@ -109,6 +124,12 @@ func Mistakes(err error) []*yamlfile.Error {
 	return all
 }
 
+// skippable is the error of an input with a kind that [Options.SkipUnsupported] would leave out.
+type skippable struct{ mistakes []error }
+
+func (s skippable) Error() string   { return errors.Join(s.mistakes...).Error() }
+func (s skippable) Unwrap() []error { return s.mistakes }
+
 func tooLarge(file string) error {
 	return &yamlfile.Error{File: file, Why: "the input is larger than the limit of " + units.Size(MaxSize) + ": apply it in parts"}
 }
@@ -116,11 +137,13 @@ func tooLarge(file string) error {
 type reader struct {
 	level           state.FeatureLevel
 	namespace       string
+	skips           bool
 	documents, size int
 	objects         []Object
 	seen            map[[3]string]Object // by kind, namespace and name
 	notices         []schema.Notice
 	mistakes        []error
+	unsupported     bool // a mistake is about a kind that could be skipped
 }
 
 // file collects objects and mistakes. It returns an error if reading must stop.
@@ -177,6 +200,12 @@ func (r *reader) object(doc yamlfile.Document) error {
 	}
 	result := schema.DecodeAt(doc, r.level)
 	v := validator{problems: result.Problems}
+	if result.Unsupported != "" && r.skips {
+		name := fmt.Sprintf("%.64s %.64s", doc.Text("kind"), doc.Text("metadata.name"))
+		v = validator{notices: []schema.Notice{{Name: name, Outcome: "skipped", Why: result.Unsupported}}}
+	} else if result.Unsupported != "" {
+		r.unsupported = true
+	}
 	if result.Object != nil {
 		r.add(doc, result.Object, &v)
 	}

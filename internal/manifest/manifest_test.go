@@ -147,7 +147,7 @@ func TestMistakesHaveFileLineAndField(t *testing.T) {
 		{"kind: List\nitems:\n- {apiVersion: v1, kind: ConfigMap}", "f1:3: metadata.name: required"},
 		{"kind: List\nitem: []", `did you mean "items"?`},
 		{object("apps/v1", "Deploymnet", ""), `f1:2: kind: "Deploymnet" is not supported: did you mean "Deployment"?`},
-		{object("batch/v1", "CronJob", ""), "CronJob is not supported"},
+		{object("apps/v1", "ReplicaSet", ""), "ReplicaSet is not supported"},
 		{object("extensions/v1beta1", "Deployment", ""), "f1:1: apiVersion: want apps/v1"},
 		{object("rbac.authorization.k8s.io/v1", "Role", "rules: [{verb: [get]}]"), `did you mean "verbs"?`},
 		{object("v1", "ConfigMap", "data: {../a: b}"), "f1:4: data.../a: "},

@@ -74,6 +74,8 @@ func (v *validator) object(object metav1.Object) {
 		v.daemonSet(o)
 	case *batchv1.Job:
 		v.job(o)
+	case *batchv1.CronJob:
+		v.cronJob(o)
 	case *corev1.Service:
 		v.service(o)
 	case *networkingv1.NetworkPolicy:
@@ -82,7 +84,11 @@ func (v *validator) object(object metav1.Object) {
 	v.check("metadata.name", validation.IsDNS1123Subdomain(object.GetName()))
 	v.check("metadata.namespace", validation.IsDNS1123Label(object.GetNamespace()))
 	v.labels("metadata.labels", object.GetLabels())
-	for _, key := range slices.Sorted(maps.Keys(object.GetAnnotations())) {
+	v.annotations(object.GetAnnotations())
+}
+
+func (v *validator) annotations(annotations map[string]string) {
+	for _, key := range slices.Sorted(maps.Keys(annotations)) {
 		v.check("metadata.annotations."+key, content.IsLabelKey(strings.ToLower(key)))
 		if strings.HasPrefix(key, "drover.dev/") {
 			v.failf("metadata.annotations."+key, "only for pods: in a workload, move it to spec.template.metadata.annotations")

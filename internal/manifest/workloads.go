@@ -24,18 +24,30 @@ const MaxReplicas = 10_000
 
 // Requires returns the feature level for a Pod or a workload's template, and the feature that needs it.
 func (o Object) Requires() (level state.FeatureLevel, feature string) {
+	t := TemplateOf(state.ObjectKind(o.Kind), o.JSON)
+	level, feature = pod.TemplateRequires(t.Annotations, &t.Spec)
+	if state.ObjectKind(o.Kind) == state.ObjectCronJob && level < state.LevelOperations {
+		return state.LevelOperations, "a CronJob"
+	}
+	return level, feature
+}
+
+// TemplateOf returns the pod that an accepted object is or makes. It is empty for other kinds.
+func TemplateOf(kind state.ObjectKind, data []byte) (t corev1.PodTemplateSpec) {
 	var object struct {
-		Metadata metav1.ObjectMeta `json:"metadata"`
-		Spec     struct {
-			corev1.PodSpec
-			Template corev1.PodTemplateSpec `json:"template"`
+		Spec struct {
+			Template    corev1.PodTemplateSpec  `json:"template"`
+			JobTemplate batchv1.JobTemplateSpec `json:"jobTemplate"`
 		} `json:"spec"`
 	}
-	_ = json.Unmarshal(o.JSON, &object) // Parse has encoded it
-	if o.Kind == "Pod" {
-		return pod.TemplateRequires(object.Metadata.Annotations, &object.Spec.PodSpec)
+	if kind == state.ObjectPod {
+		_ = json.Unmarshal(data, &t) // Parse has encoded it
+		return t
 	}
-	return pod.TemplateRequires(object.Spec.Template.Annotations, &object.Spec.Template.Spec)
+	if _ = json.Unmarshal(data, &object); kind == state.ObjectCronJob {
+		return object.Spec.JobTemplate.Spec.Template
+	}
+	return object.Spec.Template
 }
 
 // pod checks a pod exactly as the node that runs it will.

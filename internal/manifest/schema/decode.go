@@ -38,6 +38,8 @@ type Result struct {
 	Object   metav1.Object
 	Problems []Problem
 	Notices  []Notice
+	// Unsupported is set if the only problem is a kind that drover does not have, and that is no misspelling. It says what to do instead.
+	Unsupported string
 }
 
 // Decode decodes one object and applies the table to it.
@@ -90,9 +92,12 @@ func (d *decoder) kind(apiVersion, name string) (kind, bool) {
 		advice := "docs/reference/manifest-fields.md lists the kinds"
 		if meant := yamlfile.Nearest(name, slices.Sorted(maps.Keys(d.kinds))); meant != "" {
 			advice = fmt.Sprintf("did you mean %q?", meant)
+		} else {
+			d.Unsupported = advice
 		}
 		d.failf("kind", "%s is not supported: %s", yamlfile.Quote(name), advice)
 	case k.class == refused:
+		d.Unsupported = k.why
 		d.failf("kind", "%s is not supported: %s", name, k.why)
 	case apiVersion != k.apiVersion && (k.class != ignored && k.since == 0 || apiVersion != k.apiVersion+"beta1"):
 		d.failf("apiVersion", "want %s for a %s, not %s", k.apiVersion, name, yamlfile.Quote(apiVersion))

@@ -22,7 +22,6 @@ const (
 	noAccount      = "pods get no token for a Kubernetes API, and only their own imagePullSecrets"
 	noPriority     = "a pod that doesn't fit waits, and never displaces another"
 	noStorageClass = "a volume is a directory on its node's disk, without replication or encryption"
-	noHistory      = "earlier templates are not kept: to go back, apply the earlier manifest"
 	noLSM          = "AppArmor and SELinux are not set up for pods here"
 )
 
@@ -53,6 +52,7 @@ func kinds() []kind {
 		kindOf[appsv1.StatefulSet]("apps/v1", honoured, ""),
 		kindOf[appsv1.DaemonSet]("apps/v1", honoured, ""),
 		kindOf[batchv1.Job]("batch/v1", honoured, ""),
+		kindOf[batchv1.CronJob]("batch/v1", honoured, ""),
 		kindOf[corev1.Service]("v1", honoured, ""),
 		kindOf[networkingv1.NetworkPolicy]("networking.k8s.io/v1", honoured, ""),
 		kindOf[corev1.Namespace]("v1", honoured, "").from(state.LevelWorkloads),
@@ -65,9 +65,8 @@ func kinds() []kind {
 		kindOf[storagev1.StorageClass]("storage.k8s.io/v1", ignored, noStorageClass),
 		kindOf[schedulingv1.PriorityClass]("scheduling.k8s.io/v1", ignored, noPriority),
 		{rule: refuse("ReplicaSet ReplicationController", "use a Deployment")},
-		{rule: refuse("CronJob", "apply a Job from cron or a systemd timer")},
 		{rule: refuse("HorizontalPodAutoscaler", "set replicas, or use drover scale")},
-		{rule: refuse("Ingress", "run a proxy as a pod with a hostPort")},
+		{rule: refuse("Ingress", "run a proxy on ports 80 and 443, as in docs/network/https.md")},
 		{rule: refuse("PersistentVolume", "a claim creates its own, empty volume; use hostPath for files of a node")},
 		{rule: refuse("LimitRange ResourceQuota", "set limits and requests on the containers")},
 		{rule: refuse("CustomResourceDefinition", "there is no Kubernetes API server")},
@@ -78,10 +77,11 @@ func kinds() []kind {
 func objectRules() rules {
 	withSpec := []rule{honour("apiVersion kind metadata spec"), ignore("status", noCluster)}
 	strategy := []rule{honour("type"), honour("rollingUpdate").from(state.LevelWorkloads)}
+	history := honour("revisionHistoryLimit").from(state.LevelOperations)
 	rolling := []rule{honour("maxSurge maxUnavailable")}
 	return rules{
 		"Pod": withSpec, "PersistentVolumeClaim": withSpec, "Service": withSpec,
-		"Deployment": withSpec, "StatefulSet": withSpec, "DaemonSet": withSpec, "Job": withSpec,
+		"Deployment": withSpec, "StatefulSet": withSpec, "DaemonSet": withSpec, "Job": withSpec, "CronJob": withSpec,
 		"RollingUpdateDeployment": rolling, "RollingUpdateDaemonSet": rolling,
 		"Namespace":               {honour("apiVersion kind metadata"), ignore("spec status", noCluster)},
 		"PodDisruptionBudget":     withSpec,
@@ -105,14 +105,14 @@ func objectRules() rules {
 		"DeploymentSpec": {
 			honour("replicas selector template strategy minReadySeconds paused"),
 			honour("progressDeadlineSeconds").from(state.LevelWorkloads),
-			ignore("revisionHistoryLimit", noHistory),
+			history,
 		},
 		"DeploymentStrategy": strategy,
 		"StatefulSetSpec": {
 			honour("replicas selector template volumeClaimTemplates podManagementPolicy updateStrategy minReadySeconds " +
 				"ordinals persistentVolumeClaimRetentionPolicy"),
 			honour("serviceName"),
-			ignore("revisionHistoryLimit", noHistory),
+			history,
 		},
 		"StatefulSetOrdinals":              {honour("start")},
 		"StatefulSetUpdateStrategy":        {honour("type rollingUpdate")},
@@ -120,8 +120,12 @@ func objectRules() rules {
 		"StatefulSetPersistentVolumeClaimRetentionPolicy": {
 			refuse("whenDeleted whenScaled", "claims stay until you delete them").unless("Retain"),
 		},
-		"DaemonSetSpec":           {honour("selector template updateStrategy minReadySeconds"), ignore("revisionHistoryLimit", noHistory)},
+		"DaemonSetSpec":           {honour("selector template updateStrategy minReadySeconds"), history},
 		"DaemonSetUpdateStrategy": strategy,
+		"CronJobSpec": {
+			honour("schedule timeZone startingDeadlineSeconds concurrencyPolicy suspend jobTemplate successfulJobsHistoryLimit failedJobsHistoryLimit"),
+		},
+		"JobTemplateSpec": {honour("metadata spec")},
 		"JobSpec": {
 			honour("template parallelism completions backoffLimit activeDeadlineSeconds suspend ttlSecondsAfterFinished completionMode"),
 			honour("podReplacementPolicy").from(state.LevelWorkloads),
