@@ -46,6 +46,8 @@ type Client struct {
 	events      droverv1connect.EventsClient
 	drills      droverv1connect.DrillsClient
 	objects     droverv1connect.ObjectsClient
+	workloads   droverv1connect.WorkloadsClient
+	ports       droverv1connect.PortsClient
 }
 
 var _ API = (*Client)(nil)
@@ -102,6 +104,8 @@ func newClient(client *http.Client, url string, t target, options ...connect.Cli
 		events:      droverv1connect.NewEventsClient(client, url, options...),
 		drills:      droverv1connect.NewDrillsClient(client, url, options...),
 		objects:     droverv1connect.NewObjectsClient(client, url, append(options, connect.WithReadMaxBytes(maxObjectsMessage))...),
+		workloads:   droverv1connect.NewWorkloadsClient(client, url, append(options, connect.WithReadMaxBytes(maxObjectsMessage))...),
+		ports:       droverv1connect.NewPortsClient(client, url, options...),
 	}
 }
 

@@ -12,6 +12,7 @@ type LogOptions struct {
 	Since      time.Time // only lines that were written after that
 	Tail       int       // only the last so many of those that are there; 0 means all
 	Timestamps bool      // put before each line when it was written
+	Previous   bool      // only the lines of the container's latest run that has ended
 }
 
 // LogWriter takes the lines of a log.

@@ -17,8 +17,9 @@ const lookAgain = 100 * time.Millisecond
 func (h podsHandler) Logs(ctx context.Context, req *droverv1.LogsRequest, stream *connect.ServerStream[droverv1.LogsResponse]) error {
 	o := LogOptions{
 		Container: req.GetContainer(), Follow: req.GetFollow(), Since: timeFromProto(req.GetSince()), Tail: int(req.GetTail()),
-		Timestamps: req.GetTimestamps(),
+		Timestamps: req.GetTimestamps(), Previous: req.GetPrevious(),
 	}
+	o.Follow = o.Follow && !o.Previous
 	out := &logSender{stream: stream, last: o.Since}
 	pod, err := h.placedPod(ctx, req.GetName())
 	if err != nil {
@@ -95,6 +96,7 @@ func (s *logSender) Lines(data []byte, last time.Time) error {
 func (c *Client) PodLogs(ctx context.Context, name string, o LogOptions, w LogWriter) error {
 	stream, err := c.pods.Logs(ctx, &droverv1.LogsRequest{
 		Name: name, Follow: o.Follow, Container: o.Container, Since: timeToProto(o.Since), Tail: int32(o.Tail), Timestamps: o.Timestamps,
+		Previous: o.Previous,
 	})
 	if err != nil {
 		return c.wrap(err)

@@ -18,6 +18,8 @@ const (
 	ObjectConfigured = "configured"
 	ObjectUnchanged  = "unchanged"
 	ObjectScaled     = "scaled"
+	ObjectRestarted  = "restarted"
+	ObjectRolledBack = "rolled back"
 	ObjectDeleted    = "deleted"
 	ObjectNotFound   = "not found"
 )

@@ -18,6 +18,21 @@ type LogOptions struct {
 	Since      time.Time // only lines written after this time
 	Tail       int       // only this many of the existing lines, from the end; 0 means all
 	Timestamps bool      // prefix each line with the time it was written
+	Previous   bool      // only the lines of the container's latest run that has ended; excludes Follow
+}
+
+// ErrNoPreviousRun means that a container has not restarted, or that its log was cut off since.
+var ErrNoPreviousRun = errors.New("the log has no earlier run")
+
+// restartMark is the line between two runs in a log. Older releases skip it, because it has too few fields.
+const restartMark = "restart\n"
+
+// markRestart ends the last run in a container's log, if it has one.
+func (p containerPaths) markRestart() {
+	if f, err := os.OpenFile(p.log(), os.O_WRONLY|os.O_APPEND, 0); err == nil {
+		_, _ = f.WriteString(restartMark) // a full disk must not keep the container from starting
+		f.Close()
+	}
 }
 
 // Logs passes the lines of a container's stdout and stderr to put, in the order in which they were written. The log
@@ -40,9 +55,14 @@ func (r *Runtime) Logs(ctx context.Context, uid, container string, o LogOptions,
 		if err := l.read(); err != nil {
 			return fmt.Errorf("reading the log of container %s: %w", container, err)
 		}
-		last := !o.Follow || ended || ctx.Err() != nil
+		last := !o.Follow || o.Previous || ended || ctx.Err() != nil
 		if last {
 			l.flush()
+		}
+		if o.Previous && !ended {
+			if l.lines = l.previous; !l.restarted {
+				return ErrNoPreviousRun
+			}
 		}
 		if first {
 			l.applyTail()
@@ -73,6 +93,10 @@ type logReader struct {
 	// pending holds the start of an unfinished line for each stream. Lines of the other stream may come before its end.
 	pending map[string][]byte
 	lines   []logLine // read, but not yet passed on
+
+	// With Previous, lines has only the latest run.
+	previous  []logLine
+	restarted bool
 }
 
 // logLine is a line as the container wrote it, including its newline if it has one.
@@ -122,6 +146,10 @@ func (l *logReader) read() error {
 
 // addLine parses one line of the log.
 func (l *logReader) addLine(line []byte) {
+	if l.options.Previous && string(line) == restartMark {
+		l.flush()
+		l.previous, l.lines, l.restarted = l.lines, nil, true
+	}
 	fields := bytes.SplitN(line, []byte(" "), 4)
 	if len(fields) < 4 {
 		return

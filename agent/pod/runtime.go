@@ -354,6 +354,7 @@ func (r *Runtime) start(ctx context.Context, uid, container string, backOff time
 	if err := r.prepareStart(s, s.container(container)); err != nil {
 		return err
 	}
+	r.container(uid, container).markRestart()
 	if err := r.monitor(ctx, s, container); err != nil {
 		return err
 	}

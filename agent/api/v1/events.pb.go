@@ -33,7 +33,7 @@ type Event struct {
 	Type string `protobuf:"bytes,3,opt,name=type,proto3" json:"type,omitempty"`
 	// One word, such as MoveSucceeded or OOMKilled.
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
-	// The kind of object that it is about: pod or node.
+	// The kind of object that it is about, in lower case: pod, node, deployment and so on.
 	Kind string `protobuf:"bytes,5,opt,name=kind,proto3" json:"kind,omitempty"`
 	// The object's name.
 	Name string `protobuf:"bytes,6,opt,name=name,proto3" json:"name,omitempty"`
@@ -174,8 +174,13 @@ type HistoryFilter struct {
 	// Matches either node of an event or a move.
 	Node string `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
 	// The id of a move.
-	Move          string                 `protobuf:"bytes,3,opt,name=move,proto3" json:"move,omitempty"`
-	Since         *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
+	Move  string                 `protobuf:"bytes,3,opt,name=move,proto3" json:"move,omitempty"`
+	Since *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
+	// These select only events, and older agents ignore them. An object is KIND/NAME, as in the event.
+	Objects   []string `protobuf:"bytes,5,rep,name=objects,proto3" json:"objects,omitempty"`
+	Namespace string   `protobuf:"bytes,6,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	// Normal or Warning.
+	Type          string `protobuf:"bytes,7,opt,name=type,proto3" json:"type,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -236,6 +241,27 @@ func (x *HistoryFilter) GetSince() *timestamppb.Timestamp {
 		return x.Since
 	}
 	return nil
+}
+
+func (x *HistoryFilter) GetObjects() []string {
+	if x != nil {
+		return x.Objects
+	}
+	return nil
+}
+
+func (x *HistoryFilter) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *HistoryFilter) GetType() string {
+	if x != nil {
+		return x.Type
+	}
+	return ""
 }
 
 // HistoryCoverage says how complete an answer is.
@@ -961,12 +987,15 @@ const file_events_proto_rawDesc = "" +
 	" \x01(\v2\x1a.google.protobuf.TimestampR\tfirstTime\x12\x12\n" +
 	"\x04move\x18\v \x01(\tR\x04move\x12\x1d\n" +
 	"\n" +
-	"other_node\x18\f \x01(\tR\totherNode\"{\n" +
+	"other_node\x18\f \x01(\tR\totherNode\"\xc7\x01\n" +
 	"\rHistoryFilter\x12\x10\n" +
 	"\x03pod\x18\x01 \x01(\tR\x03pod\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x12\n" +
 	"\x04move\x18\x03 \x01(\tR\x04move\x120\n" +
-	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\x93\x01\n" +
+	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x18\n" +
+	"\aobjects\x18\x05 \x03(\tR\aobjects\x12\x1c\n" +
+	"\tnamespace\x18\x06 \x01(\tR\tnamespace\x12\x12\n" +
+	"\x04type\x18\a \x01(\tR\x04type\"\x93\x01\n" +
 	"\x0fHistoryCoverage\x120\n" +
 	"\x05since\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
 	"\amissing\x18\x02 \x03(\v2\x16.drover.v1.MissingNodeR\amissing\x12\x1c\n" +

@@ -87,7 +87,7 @@ func (x *ObjectRef) GetName() string {
 type ObjectChange struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Object *ObjectRef             `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
-	// "created", "configured", "unchanged", "scaled", "deleted" or "not found".
+	// "created", "configured", "unchanged", "scaled", "restarted", "rolled back", "deleted" or "not found".
 	Action string `protobuf:"bytes,2,opt,name=action,proto3" json:"action,omitempty"`
 	// A unified diff with the values of Secrets masked. Only a dry run sets it.
 	Diff          string `protobuf:"bytes,3,opt,name=diff,proto3" json:"diff,omitempty"`
@@ -205,7 +205,11 @@ type ApplyObjectsRequest struct {
 	// For objects that name none. Empty means "default".
 	Namespace string `protobuf:"bytes,2,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	// Change nothing, and return the diffs.
-	DryRun        bool `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	DryRun bool `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// Leave out the objects of kinds that drover does not support, with a notice.
+	SkipUnsupported bool `protobuf:"varint,4,opt,name=skip_unsupported,json=skipUnsupported,proto3" json:"skip_unsupported,omitempty"`
+	// Fail with ALREADY_EXISTS instead of changing an object.
+	CreateOnly    bool `protobuf:"varint,5,opt,name=create_only,json=createOnly,proto3" json:"create_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -257,6 +261,20 @@ func (x *ApplyObjectsRequest) GetNamespace() string {
 func (x *ApplyObjectsRequest) GetDryRun() bool {
 	if x != nil {
 		return x.DryRun
+	}
+	return false
+}
+
+func (x *ApplyObjectsRequest) GetSkipUnsupported() bool {
+	if x != nil {
+		return x.SkipUnsupported
+	}
+	return false
+}
+
+func (x *ApplyObjectsRequest) GetCreateOnly() bool {
+	if x != nil {
+		return x.CreateOnly
 	}
 	return false
 }
@@ -510,9 +528,12 @@ type StoredObject struct {
 	// Set for pods and workloads.
 	Status *ObjectStatus `protobuf:"bytes,4,opt,name=status,proto3" json:"status,omitempty"`
 	// The keys of a ConfigMap or Secret, sorted.
-	Keys          []string       `protobuf:"bytes,5,rep,name=keys,proto3" json:"keys,omitempty"`
-	Service       *ServiceStatus `protobuf:"bytes,6,opt,name=service,proto3" json:"service,omitempty"`
-	Policy        *PolicyStatus  `protobuf:"bytes,7,opt,name=policy,proto3" json:"policy,omitempty"`
+	Keys    []string       `protobuf:"bytes,5,rep,name=keys,proto3" json:"keys,omitempty"`
+	Service *ServiceStatus `protobuf:"bytes,6,opt,name=service,proto3" json:"service,omitempty"`
+	Policy  *PolicyStatus  `protobuf:"bytes,7,opt,name=policy,proto3" json:"policy,omitempty"`
+	Cron    *CronStatus    `protobuf:"bytes,8,opt,name=cron,proto3" json:"cron,omitempty"`
+	// The workload or CronJob that has made it, if any.
+	Owner         *ObjectRef `protobuf:"bytes,9,opt,name=owner,proto3" json:"owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -596,6 +617,98 @@ func (x *StoredObject) GetPolicy() *PolicyStatus {
 	return nil
 }
 
+func (x *StoredObject) GetCron() *CronStatus {
+	if x != nil {
+		return x.Cron
+	}
+	return nil
+}
+
+func (x *StoredObject) GetOwner() *ObjectRef {
+	if x != nil {
+		return x.Owner
+	}
+	return nil
+}
+
+type CronStatus struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Schedule string                 `protobuf:"bytes,1,opt,name=schedule,proto3" json:"schedule,omitempty"`
+	TimeZone string                 `protobuf:"bytes,2,opt,name=time_zone,json=timeZone,proto3" json:"time_zone,omitempty"`
+	// The number of its Jobs that have not finished.
+	Active int64 `protobuf:"varint,3,opt,name=active,proto3" json:"active,omitempty"`
+	// The scheduled times of its latest Job and of its next. Either may be unset.
+	Last          *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=last,proto3" json:"last,omitempty"`
+	Next          *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=next,proto3" json:"next,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CronStatus) Reset() {
+	*x = CronStatus{}
+	mi := &file_objects_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CronStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CronStatus) ProtoMessage() {}
+
+func (x *CronStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CronStatus.ProtoReflect.Descriptor instead.
+func (*CronStatus) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *CronStatus) GetSchedule() string {
+	if x != nil {
+		return x.Schedule
+	}
+	return ""
+}
+
+func (x *CronStatus) GetTimeZone() string {
+	if x != nil {
+		return x.TimeZone
+	}
+	return ""
+}
+
+func (x *CronStatus) GetActive() int64 {
+	if x != nil {
+		return x.Active
+	}
+	return 0
+}
+
+func (x *CronStatus) GetLast() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Last
+	}
+	return nil
+}
+
+func (x *CronStatus) GetNext() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Next
+	}
+	return nil
+}
+
 type ServiceStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// As in a manifest, such as "NodePort".
@@ -616,7 +729,7 @@ type ServiceStatus struct {
 
 func (x *ServiceStatus) Reset() {
 	*x = ServiceStatus{}
-	mi := &file_objects_proto_msgTypes[10]
+	mi := &file_objects_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -628,7 +741,7 @@ func (x *ServiceStatus) String() string {
 func (*ServiceStatus) ProtoMessage() {}
 
 func (x *ServiceStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[10]
+	mi := &file_objects_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -641,7 +754,7 @@ func (x *ServiceStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceStatus.ProtoReflect.Descriptor instead.
 func (*ServiceStatus) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{10}
+	return file_objects_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ServiceStatus) GetType() string {
@@ -700,7 +813,7 @@ type PolicyStatus struct {
 
 func (x *PolicyStatus) Reset() {
 	*x = PolicyStatus{}
-	mi := &file_objects_proto_msgTypes[11]
+	mi := &file_objects_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -712,7 +825,7 @@ func (x *PolicyStatus) String() string {
 func (*PolicyStatus) ProtoMessage() {}
 
 func (x *PolicyStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[11]
+	mi := &file_objects_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -725,7 +838,7 @@ func (x *PolicyStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyStatus.ProtoReflect.Descriptor instead.
 func (*PolicyStatus) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{11}
+	return file_objects_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *PolicyStatus) GetPodSelector() string {
@@ -751,7 +864,8 @@ func (x *PolicyStatus) GetReason() string {
 
 type ObjectStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// "Waiting" or "Placed" for a pod, "Progressing" or "Ready" for a workload, "Succeeded" or "Failed" for a Job and its pods.
+	// "Waiting" or "Placed" for a pod, "Progressing" or "Ready" for a workload, "Succeeded" or "Failed" for a Job and its pods,
+	// "Scheduled", "Active" or "Suspended" for a CronJob.
 	Phase  string `protobuf:"bytes,1,opt,name=phase,proto3" json:"phase,omitempty"`
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Numbers of pods. From feature level 5 on, a placed pod counts itself.
@@ -766,7 +880,7 @@ type ObjectStatus struct {
 
 func (x *ObjectStatus) Reset() {
 	*x = ObjectStatus{}
-	mi := &file_objects_proto_msgTypes[12]
+	mi := &file_objects_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -778,7 +892,7 @@ func (x *ObjectStatus) String() string {
 func (*ObjectStatus) ProtoMessage() {}
 
 func (x *ObjectStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[12]
+	mi := &file_objects_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -791,7 +905,7 @@ func (x *ObjectStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectStatus.ProtoReflect.Descriptor instead.
 func (*ObjectStatus) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{12}
+	return file_objects_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ObjectStatus) GetPhase() string {
@@ -853,7 +967,7 @@ type ScaleObjectRequest struct {
 
 func (x *ScaleObjectRequest) Reset() {
 	*x = ScaleObjectRequest{}
-	mi := &file_objects_proto_msgTypes[13]
+	mi := &file_objects_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -865,7 +979,7 @@ func (x *ScaleObjectRequest) String() string {
 func (*ScaleObjectRequest) ProtoMessage() {}
 
 func (x *ScaleObjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[13]
+	mi := &file_objects_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -878,7 +992,7 @@ func (x *ScaleObjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScaleObjectRequest.ProtoReflect.Descriptor instead.
 func (*ScaleObjectRequest) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{13}
+	return file_objects_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ScaleObjectRequest) GetObject() *ObjectRef {
@@ -904,7 +1018,7 @@ type ScaleObjectResponse struct {
 
 func (x *ScaleObjectResponse) Reset() {
 	*x = ScaleObjectResponse{}
-	mi := &file_objects_proto_msgTypes[14]
+	mi := &file_objects_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -916,7 +1030,7 @@ func (x *ScaleObjectResponse) String() string {
 func (*ScaleObjectResponse) ProtoMessage() {}
 
 func (x *ScaleObjectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[14]
+	mi := &file_objects_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -929,7 +1043,7 @@ func (x *ScaleObjectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScaleObjectResponse.ProtoReflect.Descriptor instead.
 func (*ScaleObjectResponse) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{14}
+	return file_objects_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ScaleObjectResponse) GetChange() *ObjectChange {
@@ -954,11 +1068,14 @@ const file_objects_proto_rawDesc = "" +
 	"\x04diff\x18\x03 \x01(\tR\x04diff\"6\n" +
 	"\fManifestFile\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
-	"\x04data\x18\x02 \x01(\fR\x04data\"{\n" +
+	"\x04data\x18\x02 \x01(\fR\x04data\"\xc7\x01\n" +
 	"\x13ApplyObjectsRequest\x12-\n" +
 	"\x05files\x18\x01 \x03(\v2\x17.drover.v1.ManifestFileR\x05files\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x17\n" +
-	"\adry_run\x18\x03 \x01(\bR\x06dryRun\"c\n" +
+	"\adry_run\x18\x03 \x01(\bR\x06dryRun\x12)\n" +
+	"\x10skip_unsupported\x18\x04 \x01(\bR\x0fskipUnsupported\x12\x1f\n" +
+	"\vcreate_only\x18\x05 \x01(\bR\n" +
+	"createOnly\"c\n" +
 	"\x14ApplyObjectsResponse\x121\n" +
 	"\achanges\x18\x01 \x03(\v2\x17.drover.v1.ObjectChangeR\achanges\x12\x18\n" +
 	"\anotices\x18\x02 \x03(\tR\anotices\"F\n" +
@@ -970,7 +1087,7 @@ const file_objects_proto_rawDesc = "" +
 	"\x06filter\x18\x01 \x01(\v2\x14.drover.v1.ObjectRefR\x06filter\x12\x1c\n" +
 	"\tmanifests\x18\x02 \x01(\bR\tmanifests\"H\n" +
 	"\x13ListObjectsResponse\x121\n" +
-	"\aobjects\x18\x01 \x03(\v2\x17.drover.v1.StoredObjectR\aobjects\"\xb8\x02\n" +
+	"\aobjects\x18\x01 \x03(\v2\x17.drover.v1.StoredObjectR\aobjects\"\x8f\x03\n" +
 	"\fStoredObject\x12,\n" +
 	"\x06object\x18\x01 \x01(\v2\x14.drover.v1.ObjectRefR\x06object\x124\n" +
 	"\acreated\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\acreated\x12\x1a\n" +
@@ -978,7 +1095,16 @@ const file_objects_proto_rawDesc = "" +
 	"\x06status\x18\x04 \x01(\v2\x17.drover.v1.ObjectStatusR\x06status\x12\x12\n" +
 	"\x04keys\x18\x05 \x03(\tR\x04keys\x122\n" +
 	"\aservice\x18\x06 \x01(\v2\x18.drover.v1.ServiceStatusR\aservice\x12/\n" +
-	"\x06policy\x18\a \x01(\v2\x17.drover.v1.PolicyStatusR\x06policy\"\xaa\x01\n" +
+	"\x06policy\x18\a \x01(\v2\x17.drover.v1.PolicyStatusR\x06policy\x12)\n" +
+	"\x04cron\x18\b \x01(\v2\x15.drover.v1.CronStatusR\x04cron\x12*\n" +
+	"\x05owner\x18\t \x01(\v2\x14.drover.v1.ObjectRefR\x05owner\"\xbd\x01\n" +
+	"\n" +
+	"CronStatus\x12\x1a\n" +
+	"\bschedule\x18\x01 \x01(\tR\bschedule\x12\x1b\n" +
+	"\ttime_zone\x18\x02 \x01(\tR\btimeZone\x12\x16\n" +
+	"\x06active\x18\x03 \x01(\x03R\x06active\x12.\n" +
+	"\x04last\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x04last\x12.\n" +
+	"\x04next\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x04next\"\xaa\x01\n" +
 	"\rServiceStatus\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x1d\n" +
 	"\n" +
@@ -1022,7 +1148,7 @@ func file_objects_proto_rawDescGZIP() []byte {
 	return file_objects_proto_rawDescData
 }
 
-var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_objects_proto_goTypes = []any{
 	(*ObjectRef)(nil),             // 0: drover.v1.ObjectRef
 	(*ObjectChange)(nil),          // 1: drover.v1.ObjectChange
@@ -1034,12 +1160,13 @@ var file_objects_proto_goTypes = []any{
 	(*ListObjectsRequest)(nil),    // 7: drover.v1.ListObjectsRequest
 	(*ListObjectsResponse)(nil),   // 8: drover.v1.ListObjectsResponse
 	(*StoredObject)(nil),          // 9: drover.v1.StoredObject
-	(*ServiceStatus)(nil),         // 10: drover.v1.ServiceStatus
-	(*PolicyStatus)(nil),          // 11: drover.v1.PolicyStatus
-	(*ObjectStatus)(nil),          // 12: drover.v1.ObjectStatus
-	(*ScaleObjectRequest)(nil),    // 13: drover.v1.ScaleObjectRequest
-	(*ScaleObjectResponse)(nil),   // 14: drover.v1.ScaleObjectResponse
-	(*timestamppb.Timestamp)(nil), // 15: google.protobuf.Timestamp
+	(*CronStatus)(nil),            // 10: drover.v1.CronStatus
+	(*ServiceStatus)(nil),         // 11: drover.v1.ServiceStatus
+	(*PolicyStatus)(nil),          // 12: drover.v1.PolicyStatus
+	(*ObjectStatus)(nil),          // 13: drover.v1.ObjectStatus
+	(*ScaleObjectRequest)(nil),    // 14: drover.v1.ScaleObjectRequest
+	(*ScaleObjectResponse)(nil),   // 15: drover.v1.ScaleObjectResponse
+	(*timestamppb.Timestamp)(nil), // 16: google.protobuf.Timestamp
 }
 var file_objects_proto_depIdxs = []int32{
 	0,  // 0: drover.v1.ObjectChange.object:type_name -> drover.v1.ObjectRef
@@ -1050,25 +1177,29 @@ var file_objects_proto_depIdxs = []int32{
 	0,  // 5: drover.v1.ListObjectsRequest.filter:type_name -> drover.v1.ObjectRef
 	9,  // 6: drover.v1.ListObjectsResponse.objects:type_name -> drover.v1.StoredObject
 	0,  // 7: drover.v1.StoredObject.object:type_name -> drover.v1.ObjectRef
-	15, // 8: drover.v1.StoredObject.created:type_name -> google.protobuf.Timestamp
-	12, // 9: drover.v1.StoredObject.status:type_name -> drover.v1.ObjectStatus
-	10, // 10: drover.v1.StoredObject.service:type_name -> drover.v1.ServiceStatus
-	11, // 11: drover.v1.StoredObject.policy:type_name -> drover.v1.PolicyStatus
-	0,  // 12: drover.v1.ScaleObjectRequest.object:type_name -> drover.v1.ObjectRef
-	1,  // 13: drover.v1.ScaleObjectResponse.change:type_name -> drover.v1.ObjectChange
-	3,  // 14: drover.v1.Objects.ApplyObjects:input_type -> drover.v1.ApplyObjectsRequest
-	5,  // 15: drover.v1.Objects.DeleteObjects:input_type -> drover.v1.DeleteObjectsRequest
-	7,  // 16: drover.v1.Objects.ListObjects:input_type -> drover.v1.ListObjectsRequest
-	13, // 17: drover.v1.Objects.ScaleObject:input_type -> drover.v1.ScaleObjectRequest
-	4,  // 18: drover.v1.Objects.ApplyObjects:output_type -> drover.v1.ApplyObjectsResponse
-	6,  // 19: drover.v1.Objects.DeleteObjects:output_type -> drover.v1.DeleteObjectsResponse
-	8,  // 20: drover.v1.Objects.ListObjects:output_type -> drover.v1.ListObjectsResponse
-	14, // 21: drover.v1.Objects.ScaleObject:output_type -> drover.v1.ScaleObjectResponse
-	18, // [18:22] is the sub-list for method output_type
-	14, // [14:18] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	16, // 8: drover.v1.StoredObject.created:type_name -> google.protobuf.Timestamp
+	13, // 9: drover.v1.StoredObject.status:type_name -> drover.v1.ObjectStatus
+	11, // 10: drover.v1.StoredObject.service:type_name -> drover.v1.ServiceStatus
+	12, // 11: drover.v1.StoredObject.policy:type_name -> drover.v1.PolicyStatus
+	10, // 12: drover.v1.StoredObject.cron:type_name -> drover.v1.CronStatus
+	0,  // 13: drover.v1.StoredObject.owner:type_name -> drover.v1.ObjectRef
+	16, // 14: drover.v1.CronStatus.last:type_name -> google.protobuf.Timestamp
+	16, // 15: drover.v1.CronStatus.next:type_name -> google.protobuf.Timestamp
+	0,  // 16: drover.v1.ScaleObjectRequest.object:type_name -> drover.v1.ObjectRef
+	1,  // 17: drover.v1.ScaleObjectResponse.change:type_name -> drover.v1.ObjectChange
+	3,  // 18: drover.v1.Objects.ApplyObjects:input_type -> drover.v1.ApplyObjectsRequest
+	5,  // 19: drover.v1.Objects.DeleteObjects:input_type -> drover.v1.DeleteObjectsRequest
+	7,  // 20: drover.v1.Objects.ListObjects:input_type -> drover.v1.ListObjectsRequest
+	14, // 21: drover.v1.Objects.ScaleObject:input_type -> drover.v1.ScaleObjectRequest
+	4,  // 22: drover.v1.Objects.ApplyObjects:output_type -> drover.v1.ApplyObjectsResponse
+	6,  // 23: drover.v1.Objects.DeleteObjects:output_type -> drover.v1.DeleteObjectsResponse
+	8,  // 24: drover.v1.Objects.ListObjects:output_type -> drover.v1.ListObjectsResponse
+	15, // 25: drover.v1.Objects.ScaleObject:output_type -> drover.v1.ScaleObjectResponse
+	22, // [22:26] is the sub-list for method output_type
+	18, // [18:22] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -1082,7 +1213,7 @@ func file_objects_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_objects_proto_rawDesc), len(file_objects_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

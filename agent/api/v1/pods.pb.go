@@ -1041,7 +1041,9 @@ type LogsRequest struct {
 	// Only the last so many lines of those that are there; 0 means all.
 	Tail int32 `protobuf:"varint,5,opt,name=tail,proto3" json:"tail,omitempty"`
 	// Put before each line when it was written, RFC 3339.
-	Timestamps    bool `protobuf:"varint,6,opt,name=timestamps,proto3" json:"timestamps,omitempty"`
+	Timestamps bool `protobuf:"varint,6,opt,name=timestamps,proto3" json:"timestamps,omitempty"`
+	// Only the lines of the container's latest run that has ended. Older agents send all lines.
+	Previous      bool `protobuf:"varint,7,opt,name=previous,proto3" json:"previous,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1114,6 +1116,13 @@ func (x *LogsRequest) GetTail() int32 {
 func (x *LogsRequest) GetTimestamps() bool {
 	if x != nil {
 		return x.Timestamps
+	}
+	return false
+}
+
+func (x *LogsRequest) GetPrevious() bool {
+	if x != nil {
+		return x.Previous
 	}
 	return false
 }
@@ -1509,7 +1518,7 @@ const file_pods_proto_rawDesc = "" +
 	"\rGetPodRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"2\n" +
 	"\x0eGetPodResponse\x12 \n" +
-	"\x03pod\x18\x01 \x01(\v2\x0e.drover.v1.PodR\x03pod\"\xbd\x01\n" +
+	"\x03pod\x18\x01 \x01(\v2\x0e.drover.v1.PodR\x03pod\"\xd9\x01\n" +
 	"\vLogsRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06follow\x18\x02 \x01(\bR\x06follow\x12\x1c\n" +
@@ -1518,7 +1527,8 @@ const file_pods_proto_rawDesc = "" +
 	"\x04tail\x18\x05 \x01(\x05R\x04tail\x12\x1e\n" +
 	"\n" +
 	"timestamps\x18\x06 \x01(\bR\n" +
-	"timestamps\"R\n" +
+	"timestamps\x12\x1a\n" +
+	"\bprevious\x18\a \x01(\bR\bprevious\"R\n" +
 	"\fLogsResponse\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12.\n" +
 	"\x04last\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04last\"I\n" +

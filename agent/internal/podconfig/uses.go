@@ -54,6 +54,18 @@ func Uses(spec *corev1.PodSpec) (all []Use) {
 	return slices.DeleteFunc(all, func(u Use) bool { return u.Kind == "" })
 }
 
+// UsesAtStart lists those of the [Uses] that a running container never sees change: variables, and volumes that it mounts with a subPath.
+func UsesAtStart(spec *corev1.PodSpec) []Use {
+	spec = spec.DeepCopy()
+	spec.InitContainers = slices.DeleteFunc(spec.InitContainers, func(c corev1.Container) bool { return c.RestartPolicy == nil })
+	for _, list := range [][]corev1.Container{spec.InitContainers, spec.Containers} {
+		for i := range list {
+			list[i].VolumeMounts = slices.DeleteFunc(list[i].VolumeMounts, func(m corev1.VolumeMount) bool { return m.SubPath+m.SubPathExpr == "" })
+		}
+	}
+	return Uses(spec)
+}
+
 func envFromUse(from corev1.EnvFromSource) Use {
 	if r := from.SecretRef; r != nil {
 		return use(state.ObjectSecret, r.Name, r.Optional)

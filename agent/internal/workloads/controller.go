@@ -60,6 +60,7 @@ func (c *Controller) Run(ctx context.Context) {
 	var loops sync.WaitGroup
 	loops.Go(func() { newPlacer(c).run(ctx) })
 	loops.Go(func() { c.runWorkloads(ctx) })
+	loops.Go(func() { c.runCronJobs(ctx) })
 	loops.Go(func() { task.Loop{Wake: task.On(c.State.Watch(ctx)), Rest: pollInterval}.Run(ctx, c.dropNamespaces) })
 	loops.Wait()
 }

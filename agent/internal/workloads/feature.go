@@ -3,6 +3,7 @@ package workloads
 import (
 	"context"
 
+	"github.com/drover-mesh/drover/agent/api/v1/droverv1connect"
 	"github.com/drover-mesh/drover/agent/internal/custody"
 	"github.com/drover-mesh/drover/agent/internal/failover"
 	"github.com/drover-mesh/drover/agent/internal/feature"
@@ -15,6 +16,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/trust"
 	"github.com/drover-mesh/drover/agent/internal/workloads/objects"
 	"github.com/drover-mesh/drover/agent/internal/workloads/podapi"
+	"github.com/drover-mesh/drover/agent/internal/workloads/ports"
 )
 
 // Feature holds what later features use.
@@ -27,7 +29,9 @@ type Feature struct {
 // New builds the API for pods and objects, and the leader's controllers.
 func New(env feature.Env, m mesh.Feature, keys trust.Feature, measured measure.Feature, keep custody.Feature, local pods.Feature, saved failover.Feature) (f Feature) {
 	self := env.Node.Name
-	f.Objects = &objects.Service{State: m.LastKnown, Proposer: m.Proposer, Reader: m.Reader, Readiness: m.Readiness, Seal: keys.Secrets.Seal, Lost: m.Gossip.Lost}
+	f.Objects = &objects.Service{
+		State: m.LastKnown, Proposer: m.Proposer, Reader: m.Reader, Readiness: m.Readiness, Seal: keys.Secrets.Seal, Lost: m.Gossip.Lost, Events: env.Events,
+	}
 	f.Pods = &podapi.Pods{
 		Node: env.Node, Runtime: local.Runtime, Fence: keep.Fence, Owner: keep.Owner, Probes: local.Probes, Proposer: m.Proposer, State: m.LastKnown, Reader: m.Reader,
 		Readiness: m.Readiness, Measurer: measured.Measurer, Recovery: saved.Recovery, Standbys: saved.Standbys, Supervisor: local.Supervisor, Teardown: keep.Teardown,
@@ -44,6 +48,10 @@ func New(env feature.Env, m mesh.Feature, keys trust.Feature, measured measure.F
 		reports: received,
 	}
 
+	f.API = []feature.Route{
+		feature.Service(droverv1connect.NewWorkloadsHandler)(objects.Workloads{Objects: f.Objects}),
+		feature.Service(droverv1connect.NewPortsHandler)(&ports.Service{Node: self, Reader: m.Reader, Peers: m.Peers}),
+	}
 	f.PeerAPI = []feature.Route{nodes.Handler, nodes.reportHandler}
 	f.CaughtUp.Run(controller.Run)
 	if !env.Kubernetes {

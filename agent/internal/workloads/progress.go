@@ -39,7 +39,8 @@ func (w *workload) watchProgress(spec *appsv1.DeploymentSpec) {
 	now.Phase, now.Reason = Failed, strings.TrimSuffix(fmt.Sprintf("no progress within its progressDeadlineSeconds of %d: %s", deadline, now.Reason), ": ")
 	if before.Phase != Failed {
 		w.events = append(w.events, events.Event{
-			Type: events.Warning, Reason: "ProgressDeadlineExceeded", Series: w.object.UID, Message: fmt.Sprintf("%s: %s", w.object.Key(), now.Reason),
+			Type: events.Warning, Reason: "ProgressDeadlineExceeded", Object: w.object.Key(), Series: w.object.UID,
+			Message: fmt.Sprintf("%s: %s", w.object.Key(), now.Reason),
 		})
 	}
 }

@@ -140,8 +140,10 @@ func (c Call) objects() []*droverv1.ObjectRef {
 	switch req := c.Message.(type) {
 	case *droverv1.DeleteObjectsRequest:
 		return req.GetObjects()
-	case *droverv1.ScaleObjectRequest:
-		return []*droverv1.ObjectRef{req.GetObject()}
+	case interface{ GetObject() *droverv1.ObjectRef }:
+		if ref := req.GetObject(); ref != nil {
+			return []*droverv1.ObjectRef{ref}
+		}
 	}
 	return nil
 }
@@ -165,6 +167,12 @@ func (c Call) Names(v state.View, response proto.Message) string {
 	}
 	if token, ok := v.Token(c.field("id")); ok { // an unknown ID may be a whole token, pasted by mistake
 		add("token", token.ID)
+	}
+	if forward, _ := c.Message.(*droverv1.PortData); forward.GetTarget().GetPort() != 0 {
+		add("port", fmt.Sprint(forward.GetTarget().GetPort()))
+	}
+	if undo, ok := c.Message.(*droverv1.UndoRolloutRequest); ok {
+		add("revision", fmt.Sprint(undo.GetRevision()))
 	}
 	group, _ := c.Message.(*droverv1.MigrateGroupRequest)
 	for _, pod := range group.GetPods() {

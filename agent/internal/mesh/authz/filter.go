@@ -8,6 +8,7 @@ import (
 
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
 	"github.com/drover-mesh/drover/agent/internal/node/events"
+	"github.com/drover-mesh/drover/internal/resource"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -32,6 +33,8 @@ func Filter(v state.View, u state.User, response proto.Message) {
 		r.Pods = visible(r.GetPods(), func(p *droverv1.Pod) error { return s.pod(p.GetName()) })
 	case *droverv1.SelectPodsResponse:
 		r.Pods = visible(r.GetPods(), s.pod)
+	case *droverv1.FindPodsResponse:
+		r.Pods = visible(r.GetPods(), func(p *droverv1.FoundPod) error { return s.pod(p.GetName()) })
 	case *droverv1.TopPodsResponse:
 		r.Pods = visible(r.GetPods(), func(p *droverv1.PodUsage) error { return s.pod(p.GetName()) })
 	case *droverv1.GetTopologyResponse:
@@ -70,6 +73,9 @@ func (s scope) seesCopy(pod, node string) error { return cmp.Or(s.podNamespace(p
 func (s scope) seesEvent(e *droverv1.Event) error {
 	if e.GetKind() == events.KindPod {
 		return s.seesMove(e.GetName(), e.GetNode(), e.GetOtherNode())
+	}
+	if e.GetKind() != events.KindNode {
+		return s.namespace(resource.NamespaceOfEvent(e))
 	}
 	return cmp.Or(s.namespace(""), s.place(e.GetName())) // a node's events name pods of any namespace
 }

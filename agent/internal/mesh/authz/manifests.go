@@ -11,8 +11,10 @@ import (
 	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/drover-mesh/drover/agent/api"
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
 	"github.com/drover-mesh/drover/internal/manifest"
 	"github.com/drover-mesh/drover/state"
@@ -21,7 +23,7 @@ import (
 const standbyAnnotation = "drover.dev/standby-to"
 
 func workloadKinds() []state.ObjectKind {
-	return []state.ObjectKind{state.ObjectPod, state.ObjectDeployment, state.ObjectStatefulSet, state.ObjectDaemonSet, state.ObjectJob}
+	return []state.ObjectKind{state.ObjectPod, state.ObjectDeployment, state.ObjectStatefulSet, state.ObjectDaemonSet, state.ObjectJob, state.ObjectCronJob}
 }
 
 // A workload is a pod, or a template of pods with the name and namespace of its object.
@@ -31,9 +33,15 @@ type workload struct {
 }
 
 func readWorkload(kind state.ObjectKind, data []byte) (w workload, err error) {
-	if kind == state.ObjectPod {
+	switch kind {
+	case state.ObjectPod:
 		err = json.Unmarshal(data, &w.PodTemplateSpec)
-	} else {
+	case state.ObjectCronJob:
+		var cron batchv1.CronJob
+		err = json.Unmarshal(data, &cron)
+		w.PodTemplateSpec = cron.Spec.JobTemplate.Spec.Template
+		w.Name, w.Namespace = cron.Name, cron.Namespace
+	default:
 		var set appsv1.StatefulSet // the other kinds have their template in the same place
 		err = json.Unmarshal(data, &set)
 		w.PodTemplateSpec = set.Spec.Template
@@ -128,7 +136,7 @@ func (s scope) apply(req *droverv1.ApplyObjectsRequest) error {
 	for _, f := range req.GetFiles() {
 		files = append(files, manifest.File{Name: f.GetName(), Data: f.GetData()})
 	}
-	set, err := manifest.Parse(files, req.GetNamespace())
+	set, err := manifest.Options{Namespace: req.GetNamespace(), SkipUnsupported: req.GetSkipUnsupported()}.Parse(files, state.MaxFeatureLevel)
 	if err != nil {
 		return manifest.APIError(err)
 	}
@@ -152,10 +160,7 @@ func changesObjects(s scope) error {
 	mixed := slices.ContainsFunc(s.call.objects(), func(ref *droverv1.ObjectRef) bool { return !skippable(state.ObjectKind(ref.GetKind())) })
 	for _, ref := range s.call.objects() {
 		key := state.ObjectKey{Kind: state.ObjectKind(ref.GetKind()), Namespace: cmp.Or(ref.GetNamespace(), state.DefaultNamespace), Name: ref.GetName()}
-		o, ok := s.view.Object(key)
-		if !ok && ref.GetNamespace() == "" {
-			o, ok = s.view.ObjectNamed(key.Kind, key.Name)
-		}
+		o, ok := s.view.FindObject(key.Kind, ref.GetNamespace(), key.Name)
 		err := s.namespace(cmp.Or(ref.GetNamespace(), namespaceIn(key.Name)))
 		if ok {
 			err = s.object(o.Key(), o.Manifest)
@@ -168,6 +173,30 @@ func changesObjects(s scope) error {
 		}
 	}
 	return nil
+}
+
+// seesObjects checks the namespaces of the objects that a request reads.
+func seesObjects(s scope) (err error) {
+	for _, ref := range s.call.objects() {
+		o, _ := s.view.FindObject(state.ObjectKind(ref.GetKind()), ref.GetNamespace(), ref.GetName())
+		err = cmp.Or(err, s.namespace(cmp.Or(o.Namespace, ref.GetNamespace(), namespaceIn(ref.GetName()))))
+	}
+	return err
+}
+
+// undoRollout also checks the earlier template, which an admin may have applied. A missing one is an error, or it could appear
+// between the check and the handler.
+func (s scope) undoRollout(req *droverv1.UndoRolloutRequest) error {
+	if err := changesObjects(s); err != nil {
+		return err
+	}
+	ref := req.GetObject()
+	o, _ := s.view.FindObject(state.ObjectKind(ref.GetKind()), ref.GetNamespace(), ref.GetName())
+	revision, ok := s.view.Object(state.RevisionKey(o, req.GetRevision()))
+	if !ok {
+		return api.Errorf(api.NotFound, "", "there is no earlier revision %d", req.GetRevision()).WithCure("see drover rollout history")
+	}
+	return s.workload(o.Kind, revision.Manifest)
 }
 
 // object checks an object that the user would create, change or delete.
@@ -201,6 +230,8 @@ func (s scope) placedPods(key state.ObjectKey) (err error) {
 	for _, o := range s.view.ObjectsOwnedBy(key) {
 		if p, _ := s.view.Pod(o.QualifiedName()); p.Object.UID == o.UID {
 			err = cmp.Or(err, s.enter(p.Name))
+		} else if o.Kind == state.ObjectJob {
+			err = cmp.Or(err, s.placedPods(o.Key()))
 		}
 	}
 	return err

@@ -71,6 +71,12 @@ func Methods() map[string]Method {
 		rpc.ObjectsDeleteObjectsProcedure: operator(changesObjects),
 		rpc.ObjectsScaleObjectProcedure:   operator(changesObjects),
 
+		rpc.WorkloadsFindPodsProcedure:       viewer(seesObjects).nodes(everyNode),
+		rpc.WorkloadsListRevisionsProcedure:  viewer(seesObjects).nodes(everyNode),
+		rpc.WorkloadsUndoRolloutProcedure:    operator(typed(scope.undoRollout)),
+		rpc.WorkloadsRestartRolloutProcedure: operator(changesObjects),
+		rpc.PortsForwardProcedure:            operator(entersPod).nodes(ownSocketAndPod).private(),
+
 		rpc.MigrationsListProcedure:    viewer(filtered).nodes(everyNode),
 		rpc.MigrationsGetProcedure:     viewer(typed(scope.getMove)).nodes(everyNode),
 		rpc.MigrationsMigrateProcedure: Method{Role: state.RoleViewer, user: typed(scope.migrate)}.nodes(followsMove), // viewers only follow

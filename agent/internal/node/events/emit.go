@@ -10,6 +10,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
+	"github.com/drover-mesh/drover/internal/resource"
+	"github.com/drover-mesh/drover/state"
 )
 
 // The types of events, and the kinds of objects that they are about.
@@ -37,6 +39,7 @@ type Event struct {
 	Pod     string // "" if it is about the node
 	Node    string // the node that it is about, if that is another one
 	Message string
+	Object  state.ObjectKey // the applied object that it is about, instead of a pod or node
 	// Series folds repeats: events with the same Reason, Pod and Series become one, with a count. "" never folds.
 	Series string
 }
@@ -60,7 +63,11 @@ func (l *Log) Emit(e Event) {
 		Id: s.id, Time: timestamppb.New(s.last), FirstTime: timestamppb.New(s.first), Count: s.count,
 		Type: e.Type, Reason: e.Reason, Kind: KindPod, Name: e.Pod, Node: l.node, Message: e.Message,
 	}
-	if e.Pod == "" {
+	if key := e.Object; key.Kind == state.ObjectNamespace {
+		out.Kind, out.Name = resource.EventNamespace, key.Name
+	} else if key.Kind != "" {
+		out.Kind, out.Name = strings.ToLower(string(key.Kind)), state.QualifiedName(key.Namespace, key.Name)
+	} else if e.Pod == "" {
 		out.Kind, out.Name = KindNode, cmp.Or(e.Node, l.node)
 	}
 	l.AddEvent(l.node, out)

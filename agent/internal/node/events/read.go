@@ -11,6 +11,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
+	"github.com/drover-mesh/drover/internal/resource"
 )
 
 const (
@@ -119,7 +120,7 @@ func matches(f *droverv1.HistoryFilter, r *droverv1.HistoryRecord) bool {
 	}
 	return (f.GetMove() == "" || f.GetMove() == move) &&
 		(f.GetNode() == "" || f.GetNode() == node || f.GetNode() == other) &&
-		!Time(r).Before(f.GetSince().AsTime())
+		(r.GetMove() != nil || resource.SelectsEvent(f, r.GetEvent())) && !Time(r).Before(f.GetSince().AsTime())
 }
 
 // find returns the records that keep and match select, in the given order.

@@ -49,8 +49,12 @@ func (h *Containers) PodLogs(ctx context.Context, name string, o api.LogOptions,
 	if err != nil {
 		return err
 	}
-	options := pod.LogOptions{Follow: o.Follow, Since: o.Since, Tail: o.Tail, Timestamps: o.Timestamps}
-	return h.Runtime.Logs(ctx, p.UID, container, options, w.Lines)
+	options := pod.LogOptions{Follow: o.Follow, Since: o.Since, Tail: o.Tail, Timestamps: o.Timestamps, Previous: o.Previous}
+	err = h.Runtime.Logs(ctx, p.UID, container, options, w.Lines)
+	if errors.Is(err, pod.ErrNoPreviousRun) {
+		return api.Errorf(api.NotFound, "reading the log of pod "+name, "%w of container %s", err, container).WithCure("leave out --previous")
+	}
+	return err
 }
 
 // Exec implements [api.Containers].

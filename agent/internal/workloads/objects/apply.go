@@ -25,7 +25,8 @@ func (s *Service) ApplyObjects(ctx context.Context, req *droverv1.ApplyObjectsRe
 	for _, f := range req.GetFiles() {
 		files = append(files, manifest.File{Name: f.GetName(), Data: f.GetData()})
 	}
-	set, err := manifest.Parse(files, req.GetNamespace())
+	options := manifest.Options{Namespace: req.GetNamespace(), SkipUnsupported: req.GetSkipUnsupported()}
+	set, err := options.Parse(files, state.MaxFeatureLevel)
 	if err != nil {
 		return nil, manifest.APIError(err)
 	}
@@ -34,7 +35,7 @@ func (s *Service) ApplyObjects(ctx context.Context, req *droverv1.ApplyObjectsRe
 		return nil, err
 	}
 	if v.FeatureLevel() < state.MaxFeatureLevel { // mistakes are reported first, because that needs no quorum
-		if set, err = manifest.ParseAt(files, req.GetNamespace(), v.FeatureLevel()); err != nil {
+		if set, err = options.Parse(files, v.FeatureLevel()); err != nil {
 			return nil, manifest.APIError(err)
 		}
 	}
@@ -44,8 +45,12 @@ func (s *Service) ApplyObjects(ctx context.Context, req *droverv1.ApplyObjectsRe
 			set.Notices = append(set.Notices, fmt.Sprintf("ignored: %s %s (%v)", in.Kind, in.Name, err))
 			continue
 		}
+		if _, exists := v.Object(keyOf(in)); exists && req.GetCreateOnly() {
+			return nil, api.Errorf(api.AlreadyExists, what, "%s exists already", keyOf(in))
+		}
 		if r := v.Require(in.Requires()); !r.OK {
 			p.refuse(in, r.Reason+"; "+r.Cure)
+			continue
 		}
 		if state.ObjectKind(in.Kind) == state.ObjectSecret {
 			if in.JSON, err = s.Seal(ctx, in.JSON); err != nil {
@@ -56,11 +61,10 @@ func (s *Service) ApplyObjects(ctx context.Context, req *droverv1.ApplyObjectsRe
 			return nil, err
 		}
 	}
-	p.checkHostPorts(set.Objects)
-	if len(p.conflicts) > 0 {
-		return nil, &api.Error{Code: api.FailedPrecondition, What: what, Why: "the mesh refuses them", Violations: p.conflicts, Cure: "nothing was changed"}
+	if err := p.check(what, set.Objects); err != nil {
+		return nil, err
 	}
-	resp := &droverv1.ApplyObjectsResponse{Changes: p.changes, Notices: set.Notices}
+	resp := &droverv1.ApplyObjectsResponse{Changes: p.changes, Notices: append(set.Notices, p.staleValues()...)}
 	for _, in := range set.Objects {
 		if why := pending(p.view, keyOf(in)); why != "" {
 			resp.Notices = append(resp.Notices, keyOf(in).String()+": "+why)
@@ -69,10 +73,11 @@ func (s *Service) ApplyObjects(ctx context.Context, req *droverv1.ApplyObjectsRe
 	if req.GetDryRun() {
 		return resp, nil
 	}
-	// If this takes several commands, no pod may start with the old version of a ConfigMap that a later command updates.
-	order := state.ObjectKinds()
-	slices.SortStableFunc(p.put, func(a, b state.Object) int { return slices.Index(order, a.Kind) - slices.Index(order, b.Kind) })
-	return resp, s.commit(ctx, what, state.ChangeObjects{Delete: p.revived, Put: p.put})
+	if err := s.commit(ctx, what, p.command()); err != nil {
+		return resp, err
+	}
+	s.record(ctx, "Applied", "", p.changes...)
+	return resp, nil
 }
 
 // A plan collects what an input would change, and what speaks against it.
@@ -80,10 +85,27 @@ type plan struct {
 	start     state.View
 	view      state.View // with the changes so far
 	withDiffs bool
+	undoes    bool // the input has an earlier template, which must come back exactly
 	put       []state.Object
-	revived   []state.ObjectRef // terminating Namespaces that are made again
+	revived   []state.ObjectRef   // terminating Namespaces that are made again
+	history   state.ChangeObjects // of revisions
 	changes   []*droverv1.ObjectChange
 	conflicts []api.Violation
+}
+
+// check returns an error if anything speaks against the input.
+func (p *plan) check(what string, input []manifest.Object) error {
+	if p.checkHostPorts(input); len(p.conflicts) > 0 {
+		return &api.Error{Code: api.FailedPrecondition, What: what, Why: "the mesh refuses them", Violations: p.conflicts, Cure: "nothing was changed"}
+	}
+	return nil
+}
+
+func (p *plan) command() state.ChangeObjects {
+	// If this takes several commands, no pod may start with the old version of a ConfigMap that a later command updates.
+	order, put := state.ObjectKinds(), slices.Concat(p.put, p.history.Put)
+	slices.SortStableFunc(put, func(a, b state.Object) int { return slices.Index(order, a.Kind) - slices.Index(order, b.Kind) })
+	return state.ChangeObjects{Delete: slices.Concat(p.revived, p.history.Delete), Put: put}
 }
 
 func keyOf(in manifest.Object) state.ObjectKey {
@@ -125,8 +147,7 @@ func (p *plan) add(in manifest.Object) error {
 		}
 	}
 	o.Manifest = in.JSON
-	if replicas := before.at("spec.replicas"); replicas != nil && after.at("spec.replicas") == nil { // keep the result of drover scale
-		after.child("spec")["replicas"] = replicas
+	if inherit(before, after, !p.undoes) {
 		if o.Manifest, err = json.Marshal(after); err != nil {
 			return err
 		}
@@ -149,10 +170,24 @@ func (p *plan) add(in manifest.Object) error {
 		return nil
 	}
 	p.view, p.put = next, append(p.put, o)
+	if err := p.keepRevision(o, before, after); err != nil {
+		return err
+	}
 	if p.withDiffs {
 		change.Diff, err = diff(key, before, after)
 	}
 	return err
+}
+
+// inherit keeps the results of drover scale and, with restarts, of drover rollout restart. It reports whether it has changed after.
+func inherit(before, after document, restarts bool) (changed bool) {
+	if replicas := before.at("spec.replicas"); replicas != nil && after.at("spec.replicas") == nil {
+		after.child("spec")["replicas"], changed = replicas, true
+	}
+	if at := before.child(templateAnnotations)[restartedAt]; restarts && at != nil && after.child(templateAnnotations)[restartedAt] == nil {
+		after.make(templateAnnotations)[restartedAt], changed = at, true
+	}
+	return changed
 }
 
 // conflict returns why an object may not change from before to after, or "".
@@ -192,10 +227,15 @@ func (s *Service) ScaleObject(ctx context.Context, req *droverv1.ScaleObjectRequ
 	if err != nil {
 		return nil, err
 	}
+	detail := fmt.Sprintf(" from %v to %d", cmp.Or(doc.at("spec.replicas"), 1), req.GetReplicas())
 	doc.child("spec")["replicas"] = req.GetReplicas()
 	if o.Manifest, err = json.Marshal(doc); err != nil {
 		return nil, err
 	}
 	resp := &droverv1.ScaleObjectResponse{Change: &droverv1.ObjectChange{Object: refOf(o.Key()), Action: api.ObjectScaled}}
-	return resp, s.commit(ctx, what, state.ChangeObjects{Put: []state.Object{o}})
+	if err := s.commit(ctx, what, state.ChangeObjects{Put: []state.Object{o}}); err != nil {
+		return resp, err
+	}
+	s.record(ctx, "Scaled", detail, resp.GetChange())
+	return resp, nil
 }

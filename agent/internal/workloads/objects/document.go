@@ -20,10 +20,21 @@ func decode(manifest []byte) (d document, err error) {
 	return d, err
 }
 
-// child returns the map under a key, or nil.
-func (d document) child(key string) document {
-	m, _ := d[key].(map[string]any)
+// child returns the map at a path, or nil.
+func (d document) child(path string) document {
+	m, _ := d.at(path).(map[string]any)
 	return m
+}
+
+// make returns the map at a path, which it creates if needed.
+func (d document) make(path string) document {
+	for key := range strings.SplitSeq(path, ".") {
+		if d.child(key) == nil {
+			d[key] = map[string]any{}
+		}
+		d = d.child(key)
+	}
+	return d
 }
 
 // at returns the value at a path such as "spec.selector", or nil.

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/mesh/authz"
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/network/catalog"
+	"github.com/drover-mesh/drover/agent/internal/node/events"
 	"github.com/drover-mesh/drover/agent/internal/workloads/budget"
 	"github.com/drover-mesh/drover/state"
 )
@@ -30,7 +32,8 @@ type Service struct {
 	// Seal encrypts the values in a Secret's manifest. The same values must give the same result.
 	Seal func(ctx context.Context, manifest []byte) ([]byte, error)
 	// Lost says whose pods are no endpoints. Unlike Readiness, it allows for the restart of an agent.
-	Lost func(node string) bool
+	Lost   func(node string) bool
+	Events *events.Log
 
 	catalog catalog.Cache
 }
@@ -67,17 +70,13 @@ func refOf(key state.ObjectKey) *droverv1.ObjectRef {
 	return &droverv1.ObjectRef{Kind: string(key.Kind), Namespace: key.Namespace, Name: key.Name}
 }
 
-// find returns the object that ref names. Without a namespace, it also accepts the NAME.NAMESPACE that the commands print.
+// find returns the object that ref names.
 func find(v state.View, ref *droverv1.ObjectRef) (state.Object, bool) {
 	kind := state.ObjectKind(ref.GetKind())
 	if kind == state.ObjectNamespace {
 		return v.Object(state.NamespaceKey(ref.GetName()))
 	}
-	o, ok := v.Object(state.ObjectKey{Kind: kind, Namespace: cmp.Or(ref.GetNamespace(), state.DefaultNamespace), Name: ref.GetName()})
-	if !ok && ref.GetNamespace() == "" {
-		return v.ObjectNamed(kind, ref.GetName())
-	}
-	return o, ok
+	return v.FindObject(kind, ref.GetNamespace(), ref.GetName())
 }
 
 func notFound(ref *droverv1.ObjectRef) error {
@@ -119,6 +118,11 @@ func (s *Service) delete(ctx context.Context, what string, objects ...state.Obje
 	if err := s.commit(ctx, what, change); err != nil {
 		return err
 	}
+	var deleted []*droverv1.ObjectChange
+	for _, o := range objects {
+		deleted = append(deleted, &droverv1.ObjectChange{Object: refOf(o.Key()), Action: api.ObjectDeleted})
+	}
+	s.record(ctx, "Deleted", "", deleted...)
 	for _, o := range objects {
 		if o.Kind != state.ObjectPod {
 			continue
@@ -171,6 +175,9 @@ func (s *Service) ListObjects(ctx context.Context, req *droverv1.ListObjectsRequ
 
 func describe(v state.View, c catalog.Catalog, o state.Object, withManifest bool) (*droverv1.StoredObject, error) {
 	out := &droverv1.StoredObject{Object: refOf(o.Key()), Created: timestamppb.New(o.Created), Status: statusOf(v, o)}
+	if o.Owner != (state.ObjectKey{}) {
+		out.Owner = refOf(o.Owner)
+	}
 	switch o.Kind {
 	case state.ObjectService:
 		var err error
@@ -179,6 +186,8 @@ func describe(v state.View, c catalog.Catalog, o state.Object, withManifest bool
 		}
 	case state.ObjectNamespace:
 		out.Status = &droverv1.ObjectStatus{Phase: cmp.Or(o.Status.Phase, "Active")}
+	case state.ObjectCronJob:
+		out.Cron, out.Status = describeCronJob(v, o, time.Now())
 	case state.ObjectNetworkPolicy:
 		out.Policy = describePolicy(v, c, o)
 	case state.ObjectConfigMap, state.ObjectSecret:
@@ -208,7 +217,7 @@ func statusOf(v state.View, o state.Object) *droverv1.ObjectStatus {
 	switch o.Kind {
 	case state.ObjectPod:
 		s = podStatus(v, o)
-	case state.ObjectDeployment, state.ObjectStatefulSet, state.ObjectDaemonSet, state.ObjectJob:
+	case state.ObjectDeployment, state.ObjectStatefulSet, state.ObjectDaemonSet, state.ObjectJob, state.ObjectCronJob:
 		if s.ObservedGeneration != o.Generation {
 			s = state.ObjectStatus{Phase: "Progressing"}
 		}

@@ -102,16 +102,11 @@ func (p *plan) checkHostPorts(input []manifest.Object) {
 
 // hostPortsOf returns the host ports of an applied pod or workload, without their targets.
 func hostPortsOf(o state.Object) (ports []state.HostPort) {
-	var m struct {
-		Spec struct {
-			corev1.PodSpec
-			Template corev1.PodTemplateSpec `json:"template"`
-		} `json:"spec"`
-	}
-	if o.Owner != (state.ObjectKey{}) || json.Unmarshal(o.Manifest, &m) != nil {
+	if o.Owner != (state.ObjectKey{}) {
 		return nil
 	}
-	for _, c := range slices.Concat(m.Spec.InitContainers, m.Spec.Containers, m.Spec.Template.Spec.InitContainers, m.Spec.Template.Spec.Containers) {
+	spec := manifest.TemplateOf(o.Kind, o.Manifest).Spec
+	for _, c := range slices.Concat(spec.InitContainers, spec.Containers) {
 		for _, p := range c.Ports {
 			if p.HostPort != 0 {
 				ports = append(ports, state.HostPort{Port: uint16(p.HostPort), Protocol: protocolOf(p.Protocol)})
