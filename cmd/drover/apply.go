@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -12,6 +13,7 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
 	"github.com/drover-mesh/drover/cmd/internal/ui"
+	"github.com/drover-mesh/drover/internal/resource"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -19,41 +21,47 @@ func (c *cli) applyCommand() *cobra.Command {
 	var input manifestFlags
 	var dryRun string
 	var wait waitFlags
+	var prune pruneFlags
 	cmd := &cobra.Command{
 		Use:   "apply -f FILE|DIR|-",
 		Short: "Create or update objects from Kubernetes manifests",
 		Long: `Stores pods, workloads, ConfigMaps, Secrets and claims in the mesh, which then starts or replaces pods to match. The whole
 input is checked before anything changes. Applying the same input again changes nothing.
 
-A pod whose spec has changed is replaced. It keeps its name, address and named volumes.`,
-		Example: "  drover apply -f shop.yaml --wait\n  drover apply -R -f manifests/ --dry-run\n  helm template shop ./chart | drover apply -n shop -f -",
+A pod whose spec has changed is replaced. It keeps its name, address and named volumes.
+
+--prune then deletes the objects that match -l and are not in the input, in the input's namespaces. It spares claims,
+Namespaces, and what drover create or drover pod run has made. See what it would delete with --dry-run.`,
+		Example: "  drover apply -f shop.yaml --wait\n  drover apply -R -f manifests/ --dry-run\n  drover apply -f shop/ --prune -l app=shop\n  helm template shop ./chart | drover apply -n shop -f -",
 		Args: func(cmd *cobra.Command, args []string) error {
-			if !slices.Contains([]string{"none", "client", "server"}, dryRun) {
-				return fmt.Errorf("--dry-run must be none, client or server, not %q", dryRun)
-			}
-			return input.required(cmd, args)
+			return cmp.Or(checkDryRun(dryRun), prune.check(c.selector), input.required(cmd, args))
 		},
 		RunE: c.query(func(ctx context.Context, client *api.Client, _ []string) error {
 			set, req, err := c.readManifests(input)
 			if err != nil {
 				return err
 			}
-			if dryRun == "client" {
+			if dryRun == "client" && !prune.enabled {
 				resp := &droverv1.ApplyObjectsResponse{Notices: set.Notices}
 				for _, ref := range refsOf(set) {
 					resp.Changes = append(resp.Changes, &droverv1.ObjectChange{Object: ref, Action: "valid"})
 				}
 				return c.printChanges(resp.GetChanges(), resp.GetNotices(), " (dry run)")
 			}
-			req.DryRun = dryRun == "server"
+			req.DryRun = dryRun != "none"
+			obsolete, err := c.obsolete(ctx, client, prune, set) // first, so that a mistake in -l changes nothing
+			if err != nil {
+				return err
+			}
 			resp, err := client.ApplyObjects(ctx, req)
 			if err != nil {
 				return err
 			}
-			if req.GetDryRun() {
+			pruned, failed := pruneObjects(ctx, client, obsolete, req.GetDryRun())
+			if resp.Changes = append(resp.Changes, pruned...); req.GetDryRun() {
 				return c.printChanges(resp.GetChanges(), resp.GetNotices(), " (dry run)")
 			}
-			if err := c.printChanges(resp.GetChanges(), resp.GetNotices(), ""); err != nil {
+			if err := cmp.Or(c.printChanges(resp.GetChanges(), resp.GetNotices(), ""), failed); err != nil {
 				return err
 			}
 			return c.waitFor(ctx, client, wait, refsOf(set))
@@ -62,9 +70,21 @@ A pod whose spec has changed is replaced. It keeps its name, address and named v
 	input.addTo(cmd)
 	wait.addTo(cmd)
 	c.addNamespaceFlag(cmd)
-	cmd.Flags().StringVar(&dryRun, "dry-run", "none", "change nothing; the `mode` client needs no mesh, and server also checks against the mesh")
+	c.addPruneFlags(cmd, &prune)
+	addDryRunFlag(cmd, &dryRun)
+	return printsNames(cmd, "")
+}
+
+func addDryRunFlag(cmd *cobra.Command, mode *string) {
+	cmd.Flags().StringVar(mode, "dry-run", "none", "change nothing; the `mode` client needs no mesh, and server also checks against the mesh")
 	cmd.Flag("dry-run").NoOptDefVal = "client"
-	return cmd
+}
+
+func checkDryRun(mode string) error {
+	if !slices.Contains([]string{"none", "client", "server"}, mode) {
+		return fmt.Errorf("--dry-run must be none, client or server, not %q", mode)
+	}
+	return nil
 }
 
 func (c *cli) diffCommand() *cobra.Command {
@@ -122,7 +142,11 @@ func (c *cli) printChanges(changes []*droverv1.ObjectChange, notices []string, s
 			c.warnf("%s", notice)
 		}
 		for _, change := range changes {
-			if _, err := fmt.Fprintf(w, "%s %s%s\n", objectName(change.GetObject()), change.GetAction(), suffix); err != nil {
+			line := objectName(change.GetObject())
+			if c.output != namesFormat {
+				line += " " + change.GetAction() + suffix
+			}
+			if _, err := fmt.Fprintln(w, line); err != nil {
 				return err
 			}
 		}
@@ -132,8 +156,8 @@ func (c *cli) printChanges(changes []*droverv1.ObjectChange, notices []string, s
 
 // objectName returns "deployment/web", or "deployment/web.shop" in the namespace shop.
 func objectName(ref *droverv1.ObjectRef) string {
-	if ref.GetKind() == "Namespace" {
-		return ui.Printable("namespace/"+ref.GetName(), ' ')
+	if !resource.Namespaced(ref.GetKind()) {
+		return ui.Printable(strings.ToLower(ref.GetKind())+"/"+ref.GetName(), ' ')
 	}
 	return ui.Printable(strings.ToLower(ref.GetKind())+"/"+state.QualifiedName(ref.GetNamespace(), ref.GetName()), ' ')
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"slices"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
 	"github.com/drover-mesh/drover/cmd/internal/ui"
+	"github.com/drover-mesh/drover/internal/resource"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -20,6 +22,8 @@ const waitInterval = 500 * time.Millisecond
 type waitFlags struct {
 	enabled bool
 	timeout time.Duration
+	forever bool      // there is no timeout
+	out     io.Writer // for the steps; nil means stderr
 }
 
 func (f *waitFlags) addTo(cmd *cobra.Command) {
@@ -33,13 +37,18 @@ type rollout struct {
 	done, failed bool
 }
 
-// waitFor waits until the objects that have pods are ready, and reports each step on stderr.
+// waitFor waits until the objects that have pods are ready, and reports each step.
 func (c *cli) waitFor(ctx context.Context, client *api.Client, flags waitFlags, refs []*droverv1.ObjectRef) error {
 	if !flags.enabled {
 		return nil
 	}
-	refs = slices.DeleteFunc(refs, func(ref *droverv1.ObjectRef) bool { return !hasPods(ref.GetKind()) })
+	refs = slices.DeleteFunc(refs, func(ref *droverv1.ObjectRef) bool {
+		return ref.GetKind() != resource.Pod && !resource.MakesPods(ref.GetKind()) || ref.GetKind() == "CronJob"
+	})
 	timeout, shown := time.After(flags.timeout), map[string]string{}
+	if flags.forever {
+		timeout = nil
+	}
 	for {
 		all, err := rollouts(ctx, client, refs)
 		if err != nil {
@@ -53,7 +62,7 @@ func (c *cli) waitFor(ctx context.Context, client *api.Client, flags waitFlags, 
 				return api.Errorf(api.Internal, "waiting for "+name, "%s", r.text).WithCure("see drover pod ls and drover pod logs")
 			}
 			if shown[name] != r.text && !c.structured() {
-				fmt.Fprintf(c.err, "%s: %s\n", name, ui.Printable(r.text, ' '))
+				fmt.Fprintf(cmp.Or(flags.out, c.err), "%s: %s\n", name, ui.Printable(r.text, ' '))
 			}
 			shown[name] = r.text
 			if !r.done {

@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/cmd/internal/ui"
+	"github.com/drover-mesh/drover/internal/resource"
 	"github.com/drover-mesh/drover/internal/units"
 )
 
@@ -48,6 +50,7 @@ func (c *cli) checkpointCreate() *cobra.Command {
 		}),
 	}
 	cmd.Flags().StringVar(&name, "name", "", "checkpoint `name` (default: the pod's name and the time)")
+	c.addSelection(cmd)
 	return cmd
 }
 
@@ -56,13 +59,16 @@ func pauseOf(c api.Checkpoint) time.Duration {
 }
 
 func (c *cli) checkpointList() *cobra.Command {
-	return &cobra.Command{
+	cmd := &cobra.Command{
 		Use: "ls", Short: "List checkpoints", Example: "  drover checkpoint ls", Args: noArgs,
 		RunE: c.query(func(ctx context.Context, client *api.Client, _ []string) error {
 			all, silent, err := client.SurveyCheckpoints(ctx)
 			if err != nil {
 				return err
 			}
+			all = slices.DeleteFunc(all, func(one api.Checkpoint) bool {
+				return c.namespace != "" && resource.NamespaceIn(one.Pod) != c.namespace
+			})
 			return c.print(map[string]any{"checkpoints": all, "silent": silent}, func(w io.Writer) error {
 				c.warnOfSilentNodes("checkpoints", silent)
 				var rows [][]string
@@ -73,6 +79,8 @@ func (c *cli) checkpointList() *cobra.Command {
 			})
 		}),
 	}
+	c.addNamespaceFilter(cmd)
+	return cmd
 }
 
 func (c *cli) checkpointRestore() *cobra.Command {

@@ -53,7 +53,7 @@ func (c *cli) report(err error) {
 		return
 	}
 	e := describe(err)
-	if c.structured() {
+	if ui.Whole(c.output) {
 		_ = ui.Encode(c.err, c.output, map[string]any{"error": e}) // there is nowhere to report a failure
 		return
 	}

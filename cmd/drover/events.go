@@ -102,22 +102,30 @@ func (f *historyFlags) filter(now time.Time) (*droverv1.HistoryFilter, error) {
 func (c *cli) eventsCommand() *cobra.Command {
 	var flags historyFlags
 	var follow bool
-	var cursor string
+	var cursor, about, eventType string
 	cmd := &cobra.Command{
-		Use:   "events",
+		Use:   "events [KIND/NAME...]",
 		Short: "Show what has happened in the mesh",
-		Long: `Shows moves and their steps, failovers, container restarts, failed probes, and nodes that come and go, oldest first.
-Any node answers for the whole mesh. Repeats of an event are folded into one line.
+		Long: `Shows moves and their steps, failovers, container restarts, failed probes, changes of objects, and nodes that come
+and go, oldest first. Any node answers for the whole mesh. Repeats of an event are folded into one line.
+
+The events of a workload or a Service include those of the pods that it has now. -l selects pods by their labels.
 
 Notes on standard error say how far back the history goes, and which nodes' events may be missing.
 
 With --follow, -o json prints one object per line. The command continues across a restart of the agent. If it may have
 missed events, it prints a warning, or an object with the field "gap".`,
-		Example: "  drover events --since 12h\n  drover events --pod redis\n  drover events --node fra -f\n  drover events -f -o json",
-		Args:    noArgs,
-		RunE: c.query(func(ctx context.Context, client *api.Client, _ []string) error {
+		Example: "  drover events --since 12h\n  drover events --pod redis\n  drover events deployment/web -n shop --types Warning\n  drover events --node fra -f\n  drover events -f -o json",
+		Args:    argCount(0, unlimited),
+		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
 			filter, err := flags.filter(c.now())
 			if err != nil {
+				return err
+			}
+			if about != "" {
+				args = append(args, about)
+			}
+			if err := c.narrowEvents(ctx, client, filter, args, eventType); err != nil {
 				return err
 			}
 			f := &eventFollower{cli: c, cursor: cursor}
@@ -128,7 +136,7 @@ missed events, it prints a warning, or an object with the field "gap".`,
 			if err != nil {
 				return err
 			}
-			if !follow {
+			if list.Events = selectEvents(filter, list.GetEvents()); !follow {
 				return c.printEvents(list)
 			}
 			c.noteCoverage("events", coverageOf(list.GetCoverage()))
@@ -140,6 +148,11 @@ missed events, it prints a warning, or an object with the field "gap".`,
 	}
 	flags.register(cmd, "events", 200)
 	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "keep printing new events")
+	cmd.Flags().BoolVarP(&follow, "watch", "w", false, "the same as --follow")
+	cmd.Flags().StringVar(&about, "for", "", "only events of this `KIND/NAME`")
+	cmd.Flags().StringVar(&eventType, "types", "", "only events of this `type`: Normal or Warning")
+	c.addNamespaceFilter(cmd)
+	c.addSelectorFlag(cmd)
 	cmd.Flags().StringVar(&cursor, "cursor", "", "follow from this `cursor`, which earlier JSON output has")
 	return cmd
 }
@@ -218,11 +231,15 @@ func noHistory(err error) bool { return err != nil && api.AsError(err).Code == a
 
 // podEvents returns the newest events of a pod, or nil if the agent keeps none.
 func podEvents(ctx context.Context, client *api.Client, pod string) ([]event, error) {
-	list, err := client.ListEvents(ctx, &droverv1.ListEventsRequest{Filter: &droverv1.HistoryFilter{Pod: pod}, Limit: describedEvents})
+	return newestEvents(ctx, client, &droverv1.HistoryFilter{Pod: pod})
+}
+
+func newestEvents(ctx context.Context, client *api.Client, filter *droverv1.HistoryFilter) ([]event, error) {
+	list, err := client.ListEvents(ctx, &droverv1.ListEventsRequest{Filter: filter, Limit: describedEvents})
 	if noHistory(err) {
 		return nil, nil
 	}
-	return eventsOf(list.GetEvents()), err
+	return eventsOf(selectEvents(filter, list.GetEvents())), err
 }
 
 func describeEvents(w io.Writer, events []event) error {
@@ -233,7 +250,7 @@ func describeEvents(w io.Writer, events []event) error {
 	case len(events) == 0:
 		note = "none"
 	case len(events) == describedEvents:
-		note = fmt.Sprintf("the newest %d; drover events --pod %s shows more", describedEvents, events[0].Name)
+		note = fmt.Sprintf("the newest %d; drover events %s/%s shows more", describedEvents, events[0].Kind, events[0].Name)
 	}
 	fmt.Fprintln(w, strings.TrimRight("\nEvents: "+ui.Printable(note, ' '), " "))
 	if len(events) == 0 {

@@ -1,10 +1,8 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
@@ -24,7 +22,7 @@ type eventFollower struct {
 	*cli
 	cursor       string
 	seen, before map[string]uint32 // the count of each printed event; before is the previous generation of seen
-	widths       []int             // of the table's columns; nil until the headings are printed
+	table        ui.GrowingTable   // has no widths until the headings are printed
 }
 
 // follow prints the events after the cursor until ctx ends. It waits for an agent that is restarting.
@@ -34,7 +32,7 @@ func (f *eventFollower) follow(ctx context.Context, client *api.Client, filter *
 			if warned {
 				fmt.Fprintln(f.err, "Connected again.")
 			}
-			warned = false
+			warned, resp.Events = false, selectEvents(filter, resp.GetEvents())
 			return f.print(resp)
 		})
 		if !unavailable(err) || ctx.Err() != nil {
@@ -89,29 +87,14 @@ func (f *eventFollower) unseen(all []event) (events []event) {
 	return events
 }
 
-// printRows prints rows of a table whose columns grow as needed, because later rows are not known yet.
 func (f *eventFollower) printRows(events []event) error {
 	var rows [][]string
-	if f.widths == nil {
+	if f.table.Widths == nil {
 		rows = append(rows, f.eventHeadings())
-		f.widths = []int{len(time.DateTime), len("Warning"), len("MoveSucceeded"), 12, 0, 0, 0}
+		f.table.Widths = []int{len(time.DateTime), len("Warning"), len("MoveSucceeded"), 12}
 	}
 	for _, e := range events {
 		rows = append(rows, f.eventRow(e))
 	}
-	for _, row := range rows {
-		for i, cell := range row {
-			f.widths[i] = max(f.widths[i], len(cell))
-		}
-	}
-	for _, row := range rows {
-		var line strings.Builder
-		for i, cell := range row {
-			fmt.Fprintf(&line, "%-*s   ", f.widths[i], ui.Printable(cmp.Or(cell, "-"), ' '))
-		}
-		if _, err := fmt.Fprintln(f.out, strings.TrimRight(line.String(), " ")); err != nil {
-			return err
-		}
-	}
-	return nil
+	return f.table.Write(f.out, rows)
 }

@@ -15,6 +15,7 @@ import (
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
 	"github.com/drover-mesh/drover/internal/manifest"
 	"github.com/drover-mesh/drover/internal/units"
+	"github.com/drover-mesh/drover/state"
 )
 
 const readingManifests = "reading the manifests"
@@ -23,11 +24,13 @@ const readingManifests = "reading the manifests"
 type manifestFlags struct {
 	paths     []string
 	recursive bool
+	skip      bool
 }
 
 func (f *manifestFlags) addTo(cmd *cobra.Command) {
 	cmd.Flags().StringArrayVarP(&f.paths, "filename", "f", nil, "manifest `file`, directory, or - for stdin; can be repeated")
 	cmd.Flags().BoolVarP(&f.recursive, "recursive", "R", false, "also read subdirectories")
+	cmd.Flags().BoolVar(&f.skip, "skip-unsupported", false, "leave out the objects of kinds that drover does not support, such as an Ingress")
 }
 
 // required is the argument check of a command that takes only manifests.
@@ -41,6 +44,9 @@ func (f *manifestFlags) required(cmd *cobra.Command, args []string) error {
 // expand replaces each directory by the manifests in it, in the order of their names.
 func (f *manifestFlags) expand() (names []string, err error) {
 	for _, root := range f.paths {
+		if strings.HasPrefix(root, "https://") || strings.HasPrefix(root, "http://") {
+			return nil, errors.New("-f takes no URL: download it first, or pipe it to -f -")
+		}
 		if info, err := os.Stat(root); root == "-" || err != nil || !info.IsDir() {
 			names = append(names, root)
 			continue
@@ -75,7 +81,7 @@ func (c *cli) readManifests(f manifestFlags) (manifest.Set, *droverv1.ApplyObjec
 	if err != nil {
 		return manifest.Set{}, nil, inputError(readingManifests, err)
 	}
-	req, left := &droverv1.ApplyObjectsRequest{Namespace: c.namespace}, int64(manifest.MaxSize)
+	req, left := &droverv1.ApplyObjectsRequest{Namespace: c.namespace, SkipUnsupported: f.skip}, int64(manifest.MaxSize)
 	var files []manifest.File
 	for _, name := range names {
 		file, err := c.readFile(name, left+1)
@@ -88,7 +94,7 @@ func (c *cli) readManifests(f manifestFlags) (manifest.Set, *droverv1.ApplyObjec
 		files = append(files, file)
 		req.Files = append(req.Files, &droverv1.ManifestFile{Name: strings.ToValidUTF8(file.Name, "?"), Data: file.Data})
 	}
-	set, err := manifest.Parse(files, c.namespace)
+	set, err := manifest.Options{Namespace: c.namespace, SkipUnsupported: f.skip}.Parse(files, state.MaxFeatureLevel)
 	if err != nil {
 		return set, nil, manifest.APIError(err)
 	}

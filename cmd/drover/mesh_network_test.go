@@ -11,6 +11,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
+	"github.com/drover-mesh/drover/cmd/internal/ui"
 )
 
 // fakeNetworks passes on the changes that it gets.
@@ -57,7 +58,8 @@ func TestServiceAndPolicyTables(t *testing.T) {
 	}}
 	for kind, want := range map[string]string{"Service": `10.87.0.9 +<pending> +80/TCP,53/UDP +2 .* no pool`, "NetworkPolicy": `app=db +3 `} {
 		var table strings.Builder
-		require.NoError(t, (&cli{now: time.Now}).objectTable(&table, kind, objects))
+		headings, rows := (&cli{now: time.Now}).objectRows(kind, objects)
+		require.NoError(t, ui.Table(&table, headings, rows))
 		assert.Regexp(t, want, table.String())
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/cmd/internal/ui"
+	"github.com/drover-mesh/drover/internal/resource"
 	"github.com/drover-mesh/drover/internal/units"
 )
 
@@ -47,19 +48,24 @@ may then lose its connections, and what it did on the target. --handover committ
 If an agent restarts while the pod is still running on its old node, the move waits for the agent and starts again.
 It sends the memory again, but not the files and complete image layers.
 
-With -l instead of POD, up to 32 matching pods of one namespace move as a group. All are copied while they run, and
-then cut over together. If one fails before the point of no return, all are rolled back. They share --bandwidth equally.
+With -l or a workload's KIND/NAME instead of POD, up to 32 running pods of one namespace move as a group. All are copied
+while they run, and then cut over together. If one fails before the point of no return, all are rolled back. They share
+--bandwidth equally.
 
 --mode, --on-divergence, --downtime-budget and --handover override the pod's annotations drover.dev/migration-mode,
 drover.dev/on-divergence, drover.dev/downtime-budget and move.drover.dev/handover, which override the defaults.`,
 		Example: `  drover migrate redis --to fra
   drover migrate redis --to fra --dry-run
   drover migrate -l app=shop --to fra
+  drover migrate statefulset/db --to fra
   drover migrate grafana --to fra --restart
   drover migrate redis --to fra --downtime-budget 20ms --on-divergence fail
   drover migrate redis --to fra --mode hybrid --bandwidth 50mbit --timeout 10m`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if !cmd.Flags().Changed("selector") {
+				if len(args) == 2 && resource.KindOf(args[0]) != "" {
+					return nil
+				}
 				return argCount(1, 1)(cmd, args)
 			}
 			if len(args) > 0 {
@@ -83,8 +89,15 @@ drover.dev/on-divergence, drover.dev/downtime-budget and move.drover.dev/handove
 			}
 			client := c.client()
 			defer client.Close()
-			if len(args) == 0 {
-				return c.migrateGroup(cmd.Context(), client, selector, api.GroupRequest{To: to, DryRun: dryRun, Options: o})
+			args, err := c.podsToMove(cmd.Context(), client, args, selector)
+			if err != nil {
+				return err
+			}
+			if len(args) > 1 && restart {
+				return usageError{errors.New("--restart takes one pod"), "name one of " + strings.Join(args, ", ")}
+			}
+			if len(args) > 1 || cmd.Flags().Changed("selector") {
+				return c.migrateGroup(cmd.Context(), client, api.GroupRequest{Pods: args, To: to, DryRun: dryRun, Options: o})
 			}
 			if dryRun {
 				ctx, stop := signal.NotifyContext(cmd.Context(), interrupts()...)
@@ -110,7 +123,7 @@ drover.dev/on-divergence, drover.dev/downtime-budget and move.drover.dev/handove
 		cmd.MarkFlagsMutuallyExclusive("restart", live)
 	}
 	_ = cmd.MarkFlagRequired("to") // fails only if the flag is undefined
-	return cmd
+	return annotate(cmd, podsKey, ownPods)
 }
 
 func (c *cli) migrate(ctx context.Context, client *api.Client, pod, to string, o api.MoveOptions) error {

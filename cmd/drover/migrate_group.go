@@ -13,15 +13,28 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// migrateGroup moves the pods that match a selector.
-func (c *cli) migrateGroup(ctx context.Context, client *api.Client, selector string, r api.GroupRequest) (err error) {
-	if r.Pods, err = client.SelectPods(ctx, c.namespace, selector); err != nil {
-		return err
+// podsToMove returns the pod that args name, or else the running pods of their workload or of the selector.
+func (c *cli) podsToMove(ctx context.Context, client *api.Client, args []string, selector string) (names []string, err error) {
+	if len(args) == 0 {
+		if names, err = client.SelectPods(ctx, c.namespace, selector); err == nil && len(names) == 0 {
+			err = api.Errorf(api.NotFound, "moving a group", "no running pod in namespace %q matches %q", cmp.Or(c.namespace, state.DefaultNamespace), selector).
+				WithCure("check the labels in the pods' manifests, or choose another namespace with -n")
+		}
+		return names, err
 	}
-	if len(r.Pods) == 0 {
-		return api.Errorf(api.NotFound, "moving a group", "no running pod in namespace %q matches %q", cmp.Or(c.namespace, state.DefaultNamespace), selector).
-			WithCure("check the labels in the pods' manifests, or choose another namespace with -n")
+	if names, err = c.podsNamed(ctx, client, args); err != nil || len(names) == 1 {
+		return names, err
 	}
+	running, err := runningPods(ctx, client, names)
+	names = nil
+	for _, p := range running {
+		names = append(names, p.Name)
+	}
+	return names, err
+}
+
+// migrateGroup moves pods together.
+func (c *cli) migrateGroup(ctx context.Context, client *api.Client, r api.GroupRequest) (err error) {
 	shown := &groupProgress{drainProgress: drainProgress{Screen: ui.Screen{Out: c.out, Width: c.width}, steps: map[string]string{}}, plan: make(chan api.GroupReport, 1)}
 	if c.structured() {
 		shown.Out = io.Discard

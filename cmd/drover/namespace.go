@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -19,24 +18,30 @@ func (c *cli) addNamespaceFlag(cmd *cobra.Command) {
 
 // addNamespaceFilter adds -n to a command that lists all namespaces by default. -A is accepted for those used to kubectl.
 func (c *cli) addNamespaceFilter(cmd *cobra.Command) {
-	cmd.Flags().StringVarP(&c.namespace, "namespace", "n", "", "only this `namespace`")
+	if cmd.Flags().Lookup("namespace") == nil {
+		cmd.Flags().StringVarP(&c.namespace, "namespace", "n", "", "only this `namespace`")
+	}
 	cmd.Flags().BoolP("all-namespaces", "A", false, "show all namespaces, which is the default")
 	cmd.Flag("all-namespaces").Hidden = true
 }
 
-// qualifyFirstArgument gives -n to a command whose first argument is a pod or a volume.
-func (c *cli) qualifyFirstArgument(cmd *cobra.Command) {
-	if args := arguments(cmd.Use); len(args) == 0 || !slices.Contains([]string{"POD", "ID|POD", "VOLUME"}, args[0]) {
-		return
-	}
+// addSelection adds -n, -A and -l to a command that acts on what it selects; see [cli.actingNamespace].
+func (c *cli) addSelection(cmd *cobra.Command) {
 	c.addNamespaceFlag(cmd)
-	run := cmd.RunE
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if len(args) > 0 {
-			args[0] = c.podName(args[0])
-		}
-		return run(cmd, args)
+	c.addSelectorFlag(cmd)
+	cmd.Flags().BoolVarP(&c.allNamespaces, "all-namespaces", "A", false, "select in all namespaces, instead of in default")
+}
+
+func (c *cli) addSelectorFlag(cmd *cobra.Command) {
+	cmd.Flags().StringVarP(&c.selector, "selector", "l", "", "label `selector`, such as app=shop")
+}
+
+// actingNamespace returns where a command selects what it acts on, or "" for all namespaces. Unlike a list, it needs -A for that.
+func (c *cli) actingNamespace() string {
+	if c.allNamespaces {
+		return c.namespace
 	}
+	return cmp.Or(c.namespace, state.DefaultNamespace)
 }
 
 // podName returns the mesh's name for a pod in the namespace of -n. It also accepts that name itself, as pod ls prints it.

@@ -34,26 +34,30 @@ connect to it. Behind, Detached and Stalled mean that its view of the mesh does 
 		Example: "  drover node ls\n  drover node ls -o wide --show-labels",
 		Args:    noArgs,
 		RunE: c.query(func(ctx context.Context, client *api.Client, _ []string) error {
-			nodes, err := client.ProbeNodes(ctx)
+			found, err := c.findNodes(ctx, client)
 			if err != nil {
 				return err
 			}
-			return c.print(map[string]any{"nodes": nodes}, func(w io.Writer) error { return c.nodeTable(w, nodes, labels) })
+			nodes := found.nodes()
+			return c.print(map[string]any{"nodes": nodes}, func(w io.Writer) error {
+				headings, rows := c.nodeRows(nodes, labels)
+				return ui.Table(w, headings, rows)
+			})
 		}),
 	}
+	c.addSelectorFlag(cmd)
 	cmd.Flags().BoolVar(&labels, "show-labels", false, "add a column with the labels")
 	return cmd
 }
 
-func (c *cli) nodeTable(w io.Writer, nodes []api.Node, labels bool) error {
-	headings := []string{"NAME", "STATUS", "ROLE", "SITE", "PODS", "CPU", "MEMORY", "RTT", "VERSION"}
+func (c *cli) nodeRows(nodes []api.Node, labels bool) (headings []string, rows [][]string) {
+	headings = []string{"NAME", "STATUS", "ROLE", "SITE", "PODS", "CPU", "MEMORY", "RTT", "VERSION"}
 	if c.wide() {
 		headings = append(headings, "ADDRESS", "GOSSIP", "ARCH", "KERNEL", "CRIU")
 	}
 	if labels {
 		headings = append(headings, "LABELS")
 	}
-	var rows [][]string
 	for _, n := range nodes {
 		rtt := ""
 		if n.RTTms > 0 {
@@ -71,7 +75,7 @@ func (c *cli) nodeTable(w io.Writer, nodes []api.Node, labels bool) error {
 		}
 		rows = append(rows, row)
 	}
-	return ui.Table(w, headings, rows)
+	return headings, rows
 }
 
 // nodeStatus returns a node's status in kubectl's terms.

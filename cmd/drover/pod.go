@@ -74,28 +74,29 @@ func (c *cli) podList() *cobra.Command {
 		Example: "  drover pod ls\n  drover pod ls -o wide",
 		Args:    noArgs,
 		RunE: c.query(func(ctx context.Context, client *api.Client, _ []string) error {
-			pods, err := client.ListPods(ctx, false)
+			found, err := c.findPods(ctx, client, c.namespace, false)
 			if err != nil {
 				return err
 			}
-			pods = slices.DeleteFunc(pods, func(p api.Pod) bool { return !inNamespace(p, c.namespace) })
+			pods := found.pods()
 			return c.print(map[string]any{"pods": pods}, func(w io.Writer) error {
 				defer c.warnOfUnknownPods(pods)
 				defer c.warnOfWaitingPods(pods)
-				return c.podTable(w, pods)
+				headings, rows := c.podRows(pods)
+				return ui.Table(w, headings, rows)
 			})
 		}),
 	}
 	c.addNamespaceFilter(cmd)
+	c.addSelectorFlag(cmd)
 	return cmd
 }
 
-func (c *cli) podTable(w io.Writer, pods []api.Pod) error {
-	headings := []string{"NAME", "READY", "STATUS", "RESTARTS", "AGE", "NODE", "ADDRESS"}
+func (c *cli) podRows(pods []api.Pod) (headings []string, rows [][]string) {
+	headings = []string{"NAME", "READY", "STATUS", "RESTARTS", "AGE", "NODE", "ADDRESS"}
 	if c.wide() {
 		headings = append(headings, "SITE", "EPOCH", "FAILOVER", "FAILED OVER FROM", "IMAGES", "UID", "REASON")
 	}
-	var rows [][]string
 	for _, p := range pods {
 		row := []string{p.Name, readyCount(p), p.Status, c.restarts(p.Containers...), ui.Age(c.now(), p.Created), p.Node, p.Address}
 		if c.wide() {
@@ -103,7 +104,7 @@ func (c *cli) podTable(w io.Writer, pods []api.Pod) error {
 		}
 		rows = append(rows, row)
 	}
-	return ui.Table(w, headings, rows)
+	return headings, rows
 }
 
 // addresses lists a pod's addresses. An older agent reports only one.

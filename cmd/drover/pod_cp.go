@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/state"
 )
 
 func (c *cli) podCopy() *cobra.Command {
@@ -31,6 +32,10 @@ Files copied into a pod belong to root. Files copied out belong to you. The cont
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
 			from, out := podPath(args[0], container)
 			to, in := podPath(args[1], container)
+			if !out && !in { // beside a POD:PATH, a/b:c is a local path
+				from, out = namespacedPath(args[0], container)
+				to, in = namespacedPath(args[1], container)
+			}
 			from.Pod, to.Pod = c.podName(from.Pod), c.podName(to.Pod)
 			switch {
 			case out && !in:
@@ -44,6 +49,14 @@ Files copied into a pod belong to root. Files copied out belong to you. The cont
 	cmd.Flags().StringVarP(&container, "container", "c", "", "container `name` (default: the first)")
 	c.addNamespaceFlag(cmd)
 	return cmd
+}
+
+// namespacedPath parses kubectl's NAMESPACE/POD:PATH.
+func namespacedPath(text, container string) (api.Path, bool) {
+	namespace, rest, _ := strings.Cut(text, "/")
+	path, ok := podPath(rest, container)
+	path.Pod = state.QualifiedName(namespace, path.Pod)
+	return path, ok && namespace != "" && !strings.HasPrefix(namespace, ".")
 }
 
 // podPath parses POD:PATH. A local path that contains a colon must be written as ./a:b.

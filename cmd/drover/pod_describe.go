@@ -90,6 +90,7 @@ func describeManifest(w io.Writer, manifest []byte) error {
 			mounts = append(mounts, mount.MountPath+" from "+mount.Name)
 		}
 		err := ui.Fields(w, [][2]string{
+			{"  Image", container.Image},
 			{"  Command", strings.Join(append(slices.Clone(container.Command), container.Args...), " ")},
 			{"  Ports", strings.Join(ports, "; ")}, {"  Mounts", strings.Join(mounts, ", ")},
 			{"  Limits", quantities(container.Resources.Limits)}, {"  Requests", quantities(container.Resources.Requests)},

@@ -26,11 +26,11 @@ func (c *cli) podExec() *cobra.Command {
 		Use:   "exec POD [-it] [-c CONTAINER] -- COMMAND [ARG...]",
 		Short: "Run a command in a pod",
 		Long: `Runs a command in a container of a running pod, on any node, with the container's user and environment. drover
-exits with the command's exit code.
+exits with the command's exit code. For a workload or a Service as KIND/NAME, or with -l, it picks a ready pod.
 
 The pod cannot move while the command runs: CRIU checkpoints only descendants of the container's first process.
 drover migrate reports such a command by name.`,
-		Example: "  drover pod exec redis -- redis-cli info memory\n  drover pod exec -it shop -c web -- sh",
+		Example: "  drover pod exec redis -- redis-cli info memory\n  drover pod exec -it shop -c web -- sh\n  drover pod exec deployment/web -- env",
 		Args:    argCount(2, unlimited),
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
 			e.Pod, e.Command = args[0], args[1:]
@@ -59,7 +59,8 @@ drover migrate reports such a command by name.`,
 	cmd.Flags().BoolVarP(&e.TTY, "tty", "t", false, "allocate a terminal")
 	cmd.Flags().StringVarP(&e.Container, "container", "c", "", "container `name` (default: the first)")
 	cmd.Flags().SetInterspersed(true)
-	return cmd
+	c.addSelection(cmd)
+	return annotate(cmd, podsKey, anyPod)
 }
 
 // rawTerminal switches the terminal to raw mode and forwards its size changes, until restore is called.

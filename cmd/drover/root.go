@@ -31,7 +31,10 @@ type cli struct {
 	namespace string  // of -n, or ""
 	machine   machine // the host that mesh init and mesh join set up
 	program   string  // the path of this executable
-	started   bool    // the command's RunE was called, so an error is not a usage error
+
+	selector      string         // of -l, or ""
+	allNamespaces bool           // -A
+	running       *cobra.Command // set once its RunE is called; from then on an error is not a usage error
 
 	context    string                 // of --context, or ""
 	credential *credential.Credential // nil without a context
@@ -49,7 +52,7 @@ func (c *cli) run(ctx context.Context, args []string) int {
 	if err == nil {
 		return exitOK
 	}
-	if !c.started {
+	if c.running == nil {
 		err = parseError(cmd, err)
 	}
 	c.report(err)
@@ -79,26 +82,27 @@ drover pod exec exits with the code of its command.`,
 	}
 	root.PersistentFlags().StringVar(&c.socket, "socket", cmp.Or(os.Getenv("DROVER_SOCKET"), defaultSocket), "`path` of the agent's socket; also set by DROVER_SOCKET")
 	root.PersistentFlags().StringVar(&c.context, "context", "", "credential `file` or name, to work from any machine; also set by DROVER_CONTEXT")
-	root.PersistentFlags().StringVarP(&c.output, "output", "o", "table", "output `format`: table, wide, json or yaml")
+	root.PersistentFlags().StringVarP(&c.output, "output", "o", "table", "output `format`: table, wide, json, yaml, jsonpath=TEMPLATE, or name")
 	root.AddCommand(
 		c.podCommand(), c.migrateCommand(), c.migrationCommand(), c.rebalanceCommand(), c.eventsCommand(), c.imageCommand(), c.volumeCommand(), c.checkpointCommand(), c.nodeCommand(), c.siteCommand(), c.statusCommand(), c.meshCommand(),
 		c.versionCommand(), c.agentCommand(), c.faultCommand(), c.fenceCommand(), c.pagerCommand(), c.resolverCommand(), c.restoreSocketsCommand(), c.smallPagesCommand(), c.tunnelCommand(), c.witnessCommand(), newDoctorCommand(), newLabCommand(), newBenchCommand(), newManCommand(),
 	)
 	root.AddCommand(c.uiCommand(), c.drillCommand(), c.userCommand())
 	root.AddCommand(c.topCommand(), c.topologyCommand(), c.supportBundleCommand())
-	root.AddCommand(c.applyCommand(), c.diffCommand(), c.scaleCommand())
+	root.AddCommand(c.applyCommand(), c.diffCommand(), c.scaleCommand(), c.rolloutCommand(), c.createCommand(), c.portForwardCommand())
 	root.AddCommand(c.shortcuts()...)
 	groupByTopic(root)
 	walk(root, c.qualifyFirstArgument)
 	c.addVersionFlag(root)
 	walk(root, addAliases)
+	walk(root, listsNames)
 	walk(root, c.markStarted)
 	c.complete(root)
 	_ = root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(ui.Formats(), cobra.ShellCompDirectiveNoFileComp)) // fails only if the flag is undefined
 	return root
 }
 
-// markStarted makes cmd set c.started and load the context when it runs. A command that only groups others shows its help
+// markStarted makes cmd set c.running and load the context when it runs. A command that only groups others shows its help
 // and rejects arguments.
 func (c *cli) markStarted(cmd *cobra.Command) {
 	if cmd.RunE == nil {
@@ -107,7 +111,7 @@ func (c *cli) markStarted(cmd *cobra.Command) {
 	}
 	run := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		c.started = true
+		c.running = cmd
 		if err := c.loadContext(cmd); err != nil {
 			return err
 		}

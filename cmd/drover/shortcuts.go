@@ -9,40 +9,44 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// resource is a command group that the kubectl-style verbs can reach.
-type resource struct {
-	// group builds a new copy of the group each time, because a cobra command can have only one parent.
-	group  func() *cobra.Command
-	abbrev []string // as in kubectl
+// A commandGroup builds a group of commands that the kubectl-style verbs can reach. It builds a new copy each time, because a cobra
+// command can have only one parent.
+type commandGroup func() *cobra.Command
+
+// otherGroups are those whose resources kubectl does not have.
+func (c *cli) otherGroups() []commandGroup {
+	return []commandGroup{c.migrationCommand, c.imageCommand, c.volumeCommand, c.checkpointCommand}
 }
 
-func (c *cli) resources() []resource {
-	return []resource{
-		{c.podCommand, []string{"po"}}, {c.nodeCommand, []string{"no"}},
-		{c.migrationCommand, nil}, {c.imageCommand, nil}, {c.volumeCommand, nil}, {c.checkpointCommand, nil},
-	}
-}
-
-// shortcuts returns the top-level commands that users of kubectl and podman expect. Each runs a command of a resource group.
+// shortcuts returns the top-level commands that users of kubectl and podman expect.
 func (c *cli) shortcuts() []*cobra.Command {
-	get := c.verb("get", "List resources, or show one", "ls", "get", "describe", "inspect")
+	get := c.verb("get", "List resources, or show one", c.otherGroups(), "ls", "get", "describe", "inspect")
 	get.Aliases = []string{"list", "ls"}
 	events := c.eventsCommand()
 	events.Short, events.Example, events.Aliases = "Same as drover events", "  drover get events", []string{"event", "ev"}
 	get.AddCommand(events)
-	remove := c.verb("delete", "Remove a resource, or the objects in manifests", "", "rm")
+	c.addGet(get)
+	describe := c.verb("describe", "Show a resource in detail", c.otherGroups(), "", "describe", "get", "inspect")
+	c.addDescribe(describe)
+	remove := c.verb("delete", "Remove a resource, or the objects in manifests", append(c.otherGroups(), c.nodeCommand), "", "rm")
 	remove.Aliases = []string{"rm"}
-	c.addObjectKinds(get, remove)
-	ps := c.podList()
+	c.addDelete(remove)
+	ps := printsNames(c.podList(), "pod")
 	ps.Use, ps.Hidden = "ps", true
-	all := []*cobra.Command{
-		get, c.verb("describe", "Show a resource in detail", "", "describe", "get", "inspect"), remove,
-		topLevel(c.podLogs()), topLevel(c.podExec()), ps,
-	}
-	for _, r := range c.resources() {
-		all = append(all, plural(r.group()))
+	all := []*cobra.Command{get, describe, remove, topLevel(c.podLogs()), topLevel(c.podExec()), topLevel(c.podCopy()), ps}
+	for _, group := range append([]commandGroup{c.podCommand, c.nodeCommand}, c.otherGroups()...) {
+		all = append(all, plural(group()))
 	}
 	return all
+}
+
+// listsNames gives -o name to the lists of the resources that other commands take as KIND/NAME.
+func listsNames(cmd *cobra.Command) {
+	for _, kind := range []string{"pod", "node", "migration", "image", "volume", "checkpoint"} {
+		if slices.Contains([]string{kind + " ls", kind + "s ls", kind + "s"}, strings.TrimPrefix(cmd.CommandPath(), "drover ")) {
+			printsNames(cmd, kind)
+		}
+	}
 }
 
 // topLevel adapts the help of a pod command for use without "pod".
@@ -63,10 +67,10 @@ func plural(group *cobra.Command) *cobra.Command {
 
 // verb builds "drover VERB TYPE NAME" and "drover VERB TYPE/NAME". With a name, it runs the first of the commands withName that
 // the type's group has. Without one, it runs the command withoutName, or fails if that is empty.
-func (c *cli) verb(name, short, withoutName string, withName ...string) *cobra.Command {
+func (c *cli) verb(name, short string, groups []commandGroup, withoutName string, withName ...string) *cobra.Command {
 	verb := &cobra.Command{Use: name, Short: short}
-	for _, r := range c.resources() {
-		group := r.group()
+	for _, build := range groups {
+		group := build()
 		list, one := subcommand(group, withoutName), subcommand(group, withName...)
 		base := cmp.Or(list, one)
 		if base == nil {
@@ -74,9 +78,15 @@ func (c *cli) verb(name, short, withoutName string, withName ...string) *cobra.C
 		}
 		kind := group.Name()
 		cmd := &cobra.Command{
-			Use: kind, Aliases: append([]string{kind + "s"}, r.abbrev...), Long: base.Long, Args: base.Args, RunE: base.RunE,
+			Use: kind, Aliases: []string{kind + "s"}, Long: base.Long, Args: base.Args, RunE: base.RunE,
 			Short:   "Same as drover " + base.CommandPath(),
 			Example: "  drover " + name + " " + kind + "s",
+		}
+		if kind == "node" {
+			cmd.Aliases = append(cmd.Aliases, "no")
+		}
+		if list != nil {
+			printsNames(cmd, kind)
 		}
 		cmd.Flags().AddFlagSet(base.Flags())
 		cmd.Flags().AddFlagSet(group.PersistentFlags())

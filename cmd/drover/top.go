@@ -14,12 +14,30 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
 	"github.com/drover-mesh/drover/cmd/internal/ui"
+	"github.com/drover-mesh/drover/internal/resource"
 	"github.com/drover-mesh/drover/internal/units"
 )
 
 func (c *cli) topCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "top", Short: "Show the CPU and memory that pods or nodes use"}
-	cmd.AddCommand(c.topPods(), c.topNodes())
+	pods, nodes := c.topPods(), c.topNodes()
+	cmd.AddCommand(pods, nodes)
+	cmd.Flags().AddFlagSet(pods.Flags())
+	cmd.Example = "  drover top deployment/web"
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if word, _, _ := strings.Cut(cmp.Or(args...), "/"); resource.KindOf(word) != "" {
+			return nil
+		}
+		return noArgs(cmd, args)
+	}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if word, name, _ := strings.Cut(cmp.Or(args...), "/"); resource.KindOf(word) == resource.Node && len(args) == 1 {
+			return nodes.RunE(cmd, []string{name})
+		} else if word == "" {
+			return cmd.Help()
+		}
+		return pods.RunE(cmd, args)
+	}
 	return cmd
 }
 
@@ -28,17 +46,17 @@ func (c *cli) topPods() *cobra.Command {
 	var order sortKey
 	var containers bool
 	cmd := &cobra.Command{
-		Use:     "pods [POD]",
+		Use:     "pods [POD...]",
 		Aliases: []string{"pod", "po"},
 		Short:   "Show the CPU and memory that pods use",
 		Long: `Shows the CPU and memory that pods use, and what share of their limits that is. -o wide adds their requests and limits.
 
 CPU is the average over one second; 1000m is one core. Memory is the working set, as in kubectl top. Only running
 containers count.`,
-		Example: "  drover top pods\n  drover top pods --sort-by memory --node ams\n  drover top pods redis --containers",
-		Args:    argCount(0, 1),
+		Example: "  drover top pods\n  drover top pods --sort-by memory --node ams\n  drover top pods redis --containers\n  drover top pods -l app=shop -n shop",
+		Args:    argCount(0, unlimited),
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
-			top, err := client.TopPods(ctx, &droverv1.TopPodsRequest{Node: node, Pod: strings.Join(args, "")})
+			top, err := c.measurePods(ctx, client, node, args)
 			if err != nil {
 				return err
 			}
@@ -55,7 +73,32 @@ containers count.`,
 	cmd.Flags().StringVar(&node, "node", "", "show only the pods on this `node`")
 	cmd.Flags().BoolVar(&containers, "containers", false, "show a row for each container")
 	order.addFlag(cmd)
-	return cmd
+	c.addNamespaceFilter(cmd)
+	c.addSelectorFlag(cmd)
+	return annotate(cmd, podsKey, ownPods)
+}
+
+// measurePods measures the pods that args name, or else those that match -n and -l.
+func (c *cli) measurePods(ctx context.Context, client *api.Client, node string, args []string) (top *droverv1.TopPodsResponse, err error) {
+	var names []string
+	if len(args) > 0 {
+		names, err = c.podsNamed(ctx, client, args)
+	} else if c.namespace+c.selector != "" {
+		var found listing
+		found, err = c.findPods(ctx, client, c.namespace, false)
+		names = eachItem(found, func(it item) string { return it.pod.Name })
+	}
+	if err != nil {
+		return nil, err
+	}
+	req := &droverv1.TopPodsRequest{Node: node}
+	if len(args) > 0 && len(names) == 1 {
+		req.Pod = names[0]
+	}
+	if top, err = client.TopPods(ctx, req); err == nil && names != nil {
+		top.Pods = slices.DeleteFunc(top.GetPods(), func(p *droverv1.PodUsage) bool { return !slices.Contains(names, p.GetName()) })
+	}
+	return top, err
 }
 
 func (c *cli) topNodes() *cobra.Command {
@@ -76,6 +119,15 @@ diskLimit, or its present size plus the disk's free space if that is less.`,
 			if err != nil {
 				return err
 			}
+			if c.selector != "" {
+				found, err := c.findNodes(ctx, client)
+				if err != nil {
+					return err
+				}
+				names := eachItem(found, func(it item) string { return it.node.Name })
+				top.Nodes = slices.DeleteFunc(top.GetNodes(), func(n *droverv1.NodeUsage) bool { return !slices.Contains(names, n.GetName()) })
+				top.Missing = slices.DeleteFunc(top.GetMissing(), func(n *droverv1.MissingNode) bool { return !slices.Contains(names, n.GetNode()) })
+			}
 			if err := c.reportUnmeasured(len(top.GetNodes()), top.GetMissing()); err != nil {
 				return err
 			}
@@ -84,6 +136,7 @@ diskLimit, or its present size plus the disk's free space if that is less.`,
 		}),
 	}
 	order.addFlag(cmd)
+	c.addSelectorFlag(cmd)
 	return cmd
 }
 

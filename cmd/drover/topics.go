@@ -12,12 +12,12 @@ func groupByTopic(root *cobra.Command) {
 		title    string
 		commands []string
 	}{
-		{"Run pods:", []string{"apply", "checkpoint", "diff", "image", "pod", "scale", "volume"}},
+		{"Run pods:", []string{"apply", "checkpoint", "diff", "image", "pod", "rollout", "scale", "volume"}},
 		{"Move pods:", []string{"migrate", "migration", "rebalance", "site"}},
 		{"Manage the mesh:", []string{"agent", "doctor", "mesh", "node", "user"}},
 		{"Observe:", []string{"events", "status", "support-bundle", "top", "topology", "ui"}},
 		{"Test and measure:", []string{"bench", "drill", "lab"}},
-		{"As in kubectl:", []string{"delete", "describe", "exec", "get", "logs"}},
+		{"As in kubectl:", []string{"cp", "create", "delete", "describe", "exec", "get", "logs", "port-forward"}},
 	} {
 		root.AddGroup(&cobra.Group{ID: topic.title, Title: topic.title})
 		for _, cmd := range root.Commands() {

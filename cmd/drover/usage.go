@@ -31,7 +31,13 @@ func badUsage(cmd *cobra.Command, err error) error {
 // suggestFlag returns a line with the flag that was probably meant, if err is about an unknown one.
 func suggestFlag(cmd *cobra.Command, err error) string {
 	unknown, ok := errors.AsType[*pflag.NotExistError](err)
-	if !ok || unknown.GetSpecifiedShortnames() != "" {
+	if !ok {
+		return ""
+	}
+	if advice := insteadOfFlag(cmd, unknown.GetSpecifiedName()); advice != "" {
+		return advice + "\n"
+	}
+	if unknown.GetSpecifiedShortnames() != "" {
 		return ""
 	}
 	var names []string
@@ -52,7 +58,7 @@ func execute(ctx context.Context, root *cobra.Command) (*cobra.Command, error) {
 	isGroup := func(cmd *cobra.Command) bool { return cmd.HasSubCommands() && len(arguments(cmd.Use)) == 0 }
 	show := root.HelpFunc()
 	root.SetHelpFunc(func(cmd *cobra.Command, args []string) {
-		if rest := cmd.Flags().Args(); isGroup(cmd) && len(rest) > 0 && subcommand(cmd, rest[0]) == nil {
+		if rest := cmd.Flags().Args(); isGroup(cmd) && len(rest) > 0 && subcommand(cmd, rest[0]) == nil && !namesKinds(cmd, rest[0]) {
 			unknown = noArgs(cmd, rest)
 			return
 		}
@@ -78,8 +84,11 @@ func parseError(cmd *cobra.Command, err error) error {
 		return badUsage(cmd, err)
 	}
 	word, _, _ := strings.Cut(args[0], "/")
+	if advice := insteadOfCommand(cmd, word); advice != "" {
+		return usageError{fmt.Errorf("unknown command %q for %q", word, cmd.CommandPath()), advice}
+	}
 	similar := suggestions(cmd, word)
-	if takesArgs := len(arguments(cmd.Use)) > 0; subcommand(cmd, word) != nil || takesArgs && len(similar) == 0 {
+	if takesArgs := len(arguments(cmd.Use)) > 0; subcommand(cmd, word) != nil || takesArgs && len(similar) == 0 || namesKinds(cmd, word) {
 		return badUsage(cmd, err)
 	}
 	hint := "see " + cmd.CommandPath() + " --help"

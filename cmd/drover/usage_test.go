@@ -61,3 +61,15 @@ func TestHelpForAnUnknownCommandFails(t *testing.T) {
 		assert.Contains(t, c.stdout.String(), "Usage:", line)
 	}
 }
+
+func TestKubectlCommandsThatDroverLacksNameItsWay(t *testing.T) {
+	for line, want := range map[string]string{
+		"restart deployment/web": "drover rollout restart", "set image deployment/web main=web:2": "drover apply -f", "create -f web.yaml": "drover apply -f",
+		"get rs": "rollout history", "delete ingress/web": "https.md", "get all --template x": "-o jsonpath",
+	} {
+		c, code := drover(t, "/no/such/socket", strings.Fields(line))
+		assert.Equal(t, exitUsage, code, line)
+		assert.Contains(t, c.stderr.String(), want, line)
+		assert.NotContains(t, c.stderr.String(), "drover lab", line)
+	}
+}

@@ -53,7 +53,7 @@ func (c *cli) run(ctx context.Context, args []string) int {
 		err = &api.Error{Code: api.InvalidArgument, Why: err.Error(), Cure: "see " + cmd.CommandPath() + " --help"}
 	}
 	e := *api.AsError(err)
-	if ui.Structured(c.output) {
+	if ui.Whole(c.output) {
 		e.Violations = append([]api.Violation{}, e.Violations...)
 		_ = ui.Encode(c.err, c.output, map[string]api.Error{"error": e}) // there is nowhere to report a failure
 	} else {

@@ -20,11 +20,16 @@ func Formats() []string {
 		"wide\ttable with more columns",
 		"json\tfor programs, with stable names",
 		"yaml\tthe same as json, in YAML",
+		jsonPathPrefix + "\tparts of json, as in kubectl",
 	}
 }
 
 // CheckFormat returns an error unless format is a value of --output.
 func CheckFormat(format string) error {
+	if template, ok := strings.CutPrefix(format, jsonPathPrefix); ok {
+		_, err := ParseJSONPath(template)
+		return err
+	}
 	var all []string
 	for _, known := range Formats() {
 		name, _, _ := strings.Cut(known, "\t")
@@ -34,16 +39,22 @@ func CheckFormat(format string) error {
 		return nil
 	}
 	return &api.Error{
-		Code: api.InvalidArgument, Why: fmt.Sprintf("--output %q must be one of %s", format, strings.Join(all, ", ")),
-		Cure: "omit it for a table; use json or yaml in scripts",
+		Code: api.InvalidArgument, Why: fmt.Sprintf("--output %.40q must be one of %sTEMPLATE", format, strings.Join(all, ", ")),
+		Cure: "omit it for a table; use json, yaml or jsonpath in scripts",
 	}
 }
 
 // Structured reports whether format is meant for programs. Stdout must then hold the value and nothing else.
-func Structured(format string) bool { return format == "json" || format == "yaml" }
+func Structured(format string) bool { return Whole(format) || IsJSONPath(format) }
 
-// Encode writes v as YAML if format is "yaml", and as indented JSON otherwise. Both use the JSON field names.
+// Whole reports whether format encodes whole values. Errors are then encoded too.
+func Whole(format string) bool { return format == "json" || format == "yaml" }
+
+// Encode writes v as YAML or by a JSONPath template if format says so, and as indented JSON otherwise. All use the JSON field names.
 func Encode(w io.Writer, format string, v any) error {
+	if IsJSONPath(format) {
+		return writeJSONPath(w, format, v)
+	}
 	if format == "yaml" {
 		document, err := marshalYAML(v)
 		if err != nil {
@@ -59,6 +70,9 @@ func Encode(w io.Writer, format string, v any) error {
 
 // EncodeNext writes v as the next value of a stream: a YAML document that starts with "---", or one line of JSON.
 func EncodeNext(w io.Writer, format string, v any) error {
+	if IsJSONPath(format) {
+		return writeJSONPath(w, format, v)
+	}
 	if format != "yaml" {
 		return json.NewEncoder(w).Encode(v)
 	}
