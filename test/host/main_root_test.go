@@ -61,6 +61,7 @@ func runAll(m *testing.M) (code int, err error) {
 		leftName, readerName, updateName, offlineName, aloneName, quotaName, standbyName, sqliteName, exampleName,
 		natPairsName, natTroubleName, natShownName, natBootName, natRefusedName, natJoinName, natFirstName, natRestoreName, natShareName, natLaterName,
 		natOwnName, natDrillName, natNarrowName, natSilentName, farName, farStrictName, earlyLostName, lostTargetName, slowDiskName, firewalldName, vpnName,
+		cronName, secondDayName, formsName, portsName,
 	}, meshNames...)
 	before, err := lab.Snapshot(labs...)
 	if err != nil {
@@ -163,6 +164,10 @@ var (
 	earlyLostName  = testlab.Name("early")
 	slowDiskName   = testlab.Name("slow")
 	lostTargetName = testlab.Name("losttgt")
+	cronName       = testlab.Name("cron")
+	secondDayName  = testlab.Name("day2")
+	portsName      = testlab.Name("ports")
+	formsName      = testlab.Name("forms")
 	vpnName        = testlab.Name("vpn")
 )
 
