@@ -156,6 +156,9 @@ func (p *parser) explain(text []byte, cause error) error {
 	if strings.HasPrefix(why, "unknown anchor") { // not shown: it may be a password
 		why = "unknown anchor: define it first, or quote a value that begins with *"
 	}
+	if why == "found incompatible YAML document" {
+		why = "drover reads YAML 1.1, as Kubernetes does: remove the %YAML line"
+	}
 	if len(text) > maxBisected {
 		return p.errorf(line, "invalid YAML, here or further down: %s", why)
 	}

@@ -83,6 +83,7 @@ func TestMistakesHaveLineAndCause(t *testing.T) {
 		{"a: !!int b", "not a valid !!int"},
 		{"a:\u00a01\nb: 2", "f:1: invalid YAML: the line has a no-break space"},
 		{"```yaml\na: 1", "Markdown code fence"},
+		{"# a\n%YAML 1.2\n---\na: 1", "f:2: invalid YAML: drover reads YAML 1.1, as Kubernetes does: remove the %YAML line"},
 		{"%TAG !e! long\n---\na: !e!b c", "the directive %TAG is not supported"},
 		{"<<: 1", "<< merges a map"},
 	} {
