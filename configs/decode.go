@@ -80,8 +80,17 @@ func (d *document) decode(path string, node yamlfile.Node, v reflect.Value, want
 			v.SetMapIndex(reflect.ValueOf(item.Key), value)
 		}
 	case node.Null || node.List || node.Map || !setScalar(node, v):
-		d.report(node.At, path, path+": "+found(node), want)
+		d.report(node.At, path, path+": "+found(node)+unquoteAdvice(node, v), want)
 	}
+}
+
+// unquoteAdvice names the fix for a number or boolean that is invalid only because it is in quotes.
+func unquoteAdvice(node yamlfile.Node, v reflect.Value) string {
+	bare := yamlfile.Node{Text: node.Text, Literal: node.Text}
+	if node.Literal == "" && node.Text != "" && !node.Null && setScalar(bare, reflect.New(v.Type()).Elem()) {
+		return ": remove the quotes"
+	}
+	return ""
 }
 
 // setScalar reports whether the node is valid for v. A string gets the text as typed, so a site may be called no.
