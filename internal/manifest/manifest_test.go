@@ -133,6 +133,8 @@ func TestMistakesHaveFileLineAndField(t *testing.T) {
 	for _, c := range [][2]string{
 		{"# nothing", "f1: the input is empty"},
 		{"replicaCount: 1", "f1:1: not a Kubernetes object"},
+		{"services: {web: {image: nginx}}", "f1:1: not a Kubernetes object, but a Compose file: convert it with kompose convert"},
+		{"services: {enabled: true}", "f1:1: not a Kubernetes object: want"},
 		{sample(t, "pods/unquoted-number.yaml"), "spec.containers[0].env[1].value: want text, not a number: put the value in quotes"},
 		{podWith("") + "---\na: b\n c: d\n", "f1:11: invalid YAML"},
 		{podWith("comand: [a]"), `f1:8: spec.containers[0].comand: unknown field: did you mean "command"?`},

@@ -48,6 +48,10 @@ func Decode(doc yamlfile.Document) Result { return DecodeAt(doc, state.MaxFeatur
 // DecodeAt is [Decode] for a mesh of that feature level.
 func DecodeAt(doc yamlfile.Document, level state.FeatureLevel) Result {
 	d := decoder{index: table(), level: level}
+	if isCompose(doc) {
+		d.failf("", "not a Kubernetes object, but a Compose file: convert it with kompose convert")
+		return d.Result
+	}
 	k, ok := d.kind(doc.Text("apiVersion"), doc.Text("kind"))
 	if !ok {
 		return d.Result
@@ -56,6 +60,12 @@ func DecodeAt(doc yamlfile.Document, level state.FeatureLevel) Result {
 		d.failf("", "%v", err)
 	}
 	return d.Result
+}
+
+// isCompose recognizes a Compose file by its first service.
+func isCompose(doc yamlfile.Document) bool {
+	services := doc.Keys("services")
+	return doc.Text("kind") == "" && len(services) > 0 && len(doc.Keys("services."+services[0])) > 0
 }
 
 type decoder struct {
