@@ -28,11 +28,11 @@ func (e statusError) Error() string { return string(e) }
 type dialer func(ctx context.Context, network, address string) (net.Conn, error)
 
 // probeHTTP runs an HTTP probe as the kubelet does: it does not reuse connections, verify certificates, or follow a redirect to
-// another host.
-func probeHTTP(ctx context.Context, dial dialer, p *pod.HTTPProbe, addr string) error {
+// another host. It copies the start of the response to body, if the pod itself has sent it.
+func probeHTTP(ctx context.Context, dial dialer, p *pod.HTTPProbe, addr string, body io.Writer) error {
 	host := addr
-	if p.Host != "" {
-		host = p.Host
+	if p.Host != "" && p.Host != addr {
+		host, body = p.Host, io.Discard // the node connects, so an event would show what only the node may read
 	}
 	url := p.Scheme + "://" + net.JoinHostPort(host, strconv.Itoa(p.Port)) + p.Path
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
@@ -63,7 +63,7 @@ func probeHTTP(ctx context.Context, dial dialer, p *pod.HTTPProbe, addr string) 
 		return err
 	}
 	defer resp.Body.Close()
-	if _, err := io.Copy(io.Discard, io.LimitReader(resp.Body, maxBody)); err != nil {
+	if _, err := io.Copy(body, io.LimitReader(resp.Body, maxBody)); err != nil {
 		return fmt.Errorf("GET %s: reading the response: %w", url, err)
 	}
 	if resp.StatusCode < 200 || resp.StatusCode >= 400 {

@@ -2,6 +2,7 @@ package probe
 
 import (
 	"context"
+	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -22,7 +23,7 @@ func probeHandler(t *testing.T, timeout time.Duration, handler http.HandlerFunc,
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
 	addr := server.Listener.Addr().(*net.TCPAddr)
-	return probeHTTP(ctx, new(net.Dialer).DialContext, &pod.HTTPProbe{Scheme: "http", Port: addr.Port, Path: "/", Headers: headers}, addr.IP.String())
+	return probeHTTP(ctx, new(net.Dialer).DialContext, &pod.HTTPProbe{Scheme: "http", Port: addr.Port, Path: "/", Headers: headers}, addr.IP.String(), io.Discard)
 }
 
 func TestHTTPProbeSendsTheKubeletsHeaders(t *testing.T) {
@@ -58,4 +59,19 @@ func TestHTTPProbeStopsAfterTenRedirects(t *testing.T) {
 	})
 	require.ErrorContains(t, err, "stopped after 10 redirects")
 	require.EqualValues(t, 10, requests.Load())
+}
+
+func TestHTTPProbeKeepsOnlyThePodsOwnResponse(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, "no database", http.StatusServiceUnavailable)
+	}))
+	defer server.Close()
+	at := server.Listener.Addr().(*net.TCPAddr)
+	kept := func(host, podAddr string) string {
+		var out output
+		require.ErrorContains(t, probeHTTP(t.Context(), new(net.Dialer).DialContext, &pod.HTTPProbe{Scheme: "http", Host: host, Port: at.Port, Path: "/"}, podAddr, &out), "503")
+		return string(out)
+	}
+	require.Equal(t, "no database\n", kept("", at.IP.String()))
+	require.Empty(t, kept(at.IP.String(), "127.0.0.2"))
 }

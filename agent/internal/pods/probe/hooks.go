@@ -53,7 +53,7 @@ func (w worker) runHook(ctx context.Context, hook *pod.Hook) error {
 	case hook.Exec != nil:
 		return w.exec(ctx, hook.Exec, io.Discard)
 	case hook.HTTP != nil:
-		err := probeHTTP(ctx, w.dial, hook.HTTP, w.pod.Addr.String())
+		err := probeHTTP(ctx, w.dial, hook.HTTP, w.pod.Addr.String(), io.Discard)
 		if _, answered := errors.AsType[statusError](err); !answered {
 			return err
 		}

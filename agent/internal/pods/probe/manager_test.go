@@ -3,6 +3,7 @@ package probe
 import (
 	"context"
 	"errors"
+	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -34,7 +35,7 @@ func TestHTTPAndTCPProbes(t *testing.T) {
 	port, err := strconv.Atoi(text)
 	require.NoError(t, err)
 	get := func(path string, headers ...pod.Header) error {
-		return probeHTTP(t.Context(), new(net.Dialer).DialContext, &pod.HTTPProbe{Scheme: "http", Port: port, Path: path, Headers: headers}, host)
+		return probeHTTP(t.Context(), new(net.Dialer).DialContext, &pod.HTTPProbe{Scheme: "http", Port: port, Path: path, Headers: headers}, host, io.Discard)
 	}
 	require.NoError(t, get("/ok"))
 	require.NoError(t, get("/ok", pod.Header{Name: "host", Value: "shop.example"}, pod.Header{Name: "X-Probe", Value: "1"}))

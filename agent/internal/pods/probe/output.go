@@ -12,7 +12,7 @@ const maxQuoted = 512
 // terminalCodes matches the control sequences and operating system commands of ECMA-48.
 var terminalCodes = regexp.MustCompile(`\x1b(\[[0-?]*[ -/]*[@-~]|\][^\a\x1b]*(\a|\x1b\\))`)
 
-// output keeps the first maxBody bytes that a command prints.
+// output keeps the first maxBody bytes of a command's output or an HTTP response.
 type output []byte
 
 func (o *output) Write(p []byte) (int, error) {
@@ -20,7 +20,7 @@ func (o *output) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// oneLine returns the beginning of a command's output as a line of printable text.
+// oneLine returns the beginning of a probe's output as a line of printable text.
 func oneLine(text string) string {
 	if len(text) > maxQuoted {
 		text = text[:maxQuoted] + "..."

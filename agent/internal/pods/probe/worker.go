@@ -107,18 +107,20 @@ func (w worker) watch(ctx context.Context, p *pod.Probe, report func(passed bool
 func (w worker) probeOnce(ctx context.Context, p *pod.Probe) error {
 	ctx, cancel := context.WithTimeout(ctx, p.Timeout)
 	defer cancel()
+	var out output
+	var err error
 	switch {
 	case p.HTTP != nil:
-		return probeHTTP(ctx, w.dial, p.HTTP, w.pod.Addr.String())
+		err = probeHTTP(ctx, w.dial, p.HTTP, w.pod.Addr.String(), &out)
 	case p.TCP != nil:
 		return probeTCP(ctx, w.dial, p.TCP, w.pod.Addr.String())
 	case p.GRPC != nil:
 		return probeGRPC(ctx, w.dial, p.GRPC, w.pod.Addr.String())
+	default:
+		err = w.exec(ctx, p.Exec, &out)
 	}
-	var out output
-	err := w.exec(ctx, p.Exec, &out)
-	if err == nil {
-		return nil
+	if err == nil || len(out) == 0 {
+		return err
 	}
 	if text := oneLine(w.manager.Runtime.MaskSecrets(w.pod.UID, w.container, string(out))); text != "" {
 		return fmt.Errorf("%w: %s", err, text)
