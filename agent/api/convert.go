@@ -103,7 +103,7 @@ func statusToProto(s Status) *droverv1.StatusResponse {
 		FeatureLevel: s.FeatureLevel, LatestFeatureLevel: s.LatestFeatureLevel, UpgradeAvailable: s.UpgradeAvailable, NodesToUpgrade: s.NodesToUpgrade,
 		Trust: s.Trust, Copies: s.Copies, StateSaved: timeToProto(s.StateSaved),
 		LeaseMs: s.LeaseMS, ServerRttMs: s.ServerRTTms, SafeLeaseMs: s.SafeLeaseMS, Drill: s.Drill.toProto(), ClockProblem: s.ClockProblem,
-		BgpSessions: each(s.BGPSessions, BGPSession.toProto),
+		BgpSessions: each(s.BGPSessions, BGPSession.toProto), PodsNotReady: int32(s.PodsNotReady), Unhealthy: each(s.Unhealthy, UnhealthyObject.toProto),
 	}
 }
 
@@ -118,7 +118,7 @@ func statusFromProto(s *droverv1.StatusResponse) Status {
 		UpgradeAvailable: s.GetUpgradeAvailable(), NodesToUpgrade: each(s.GetNodesToUpgrade(), same),
 		LeaseMS: s.GetLeaseMs(), ServerRTTms: s.GetServerRttMs(), SafeLeaseMS: s.GetSafeLeaseMs(), Drill: runningDrillFromProto(s.GetDrill()),
 		ClockProblem: s.GetClockProblem(), Copies: s.GetCopies(), StateSaved: timeFromProto(s.GetStateSaved()),
-		BGPSessions: bgpSessionsFromProto(s.GetBgpSessions()),
+		BGPSessions: bgpSessionsFromProto(s.GetBgpSessions()), PodsNotReady: int(s.GetPodsNotReady()), Unhealthy: unhealthyFromProto(s.GetUnhealthy()),
 	}
 }
 

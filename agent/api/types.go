@@ -115,6 +115,10 @@ type Status struct {
 	Migrations   []Migration `json:"migrations"` // the open ones
 	Problems     []string    `json:"problems"`   // what is wrong, in words
 
+	// These are unset while there is no leader.
+	PodsNotReady int               `json:"pods_not_ready,omitempty"`
+	Unhealthy    []UnhealthyObject `json:"unhealthy,omitempty"` // at most 250 for each reason
+
 	FeatureLevel       uint32   `json:"feature_level"`        // of the mesh
 	LatestFeatureLevel uint32   `json:"latest_feature_level"` // the highest that any node supports; 0 from an agent that predates levels
 	UpgradeAvailable   bool     `json:"upgrade_available"`    // see [Upgrader]

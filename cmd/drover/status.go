@@ -44,7 +44,11 @@ func (c *cli) describeStatus(w io.Writer, s api.Status) error {
 	if s.PodCIDR6 != "" {
 		networks += " and " + s.PodCIDR6
 	}
-	pods := fmt.Sprintf("%d here, %d in the mesh; network %s, over %s", s.PodsHere, s.PodsTotal, networks, s.Overlay)
+	unready := ""
+	if s.PodsNotReady > 0 {
+		unready = fmt.Sprintf(", %d not ready", s.PodsNotReady)
+	}
+	pods := fmt.Sprintf("%d here, %d in the mesh%s; network %s, over %s", s.PodsHere, s.PodsTotal, unready, networks, s.Overlay)
 	if s.AppliedIndex == 0 {
 		pods = "not known yet: this node has not received the mesh's state since it started"
 	}

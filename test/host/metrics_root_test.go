@@ -32,6 +32,19 @@ import (
 	"github.com/drover-mesh/drover/test/workload"
 )
 
+// oneOfEachReason gives the alerts about applications their data. No node fits its pods.
+const oneOfEachReason = `
+{apiVersion: v1, kind: Service, metadata: {name: nowhere}, spec: {selector: {app: nowhere}, ports: [{port: 80}]}}
+---
+{apiVersion: v1, kind: Pod, metadata: {name: nowhere}, spec: {nodeSelector: {a: b}, containers: [{name: main, image: redis}]}}
+---
+{apiVersion: apps/v1, kind: Deployment, metadata: {name: nowhere}, spec: {selector: {matchLabels: {app: nowhere}},
+  template: {metadata: {labels: {app: nowhere}}, spec: {nodeSelector: {a: b}, containers: [{name: main, image: redis}]}}}}
+---
+{apiVersion: batch/v1, kind: Job, metadata: {name: nowhere}, spec: {activeDeadlineSeconds: 1,
+  template: {spec: {restartPolicy: Never, nodeSelector: {a: b}, containers: [{name: main, image: redis}]}}}}
+`
+
 // A real Prometheus scrapes every site while a Redis with a standby moves. The mesh is shared with earlier tests, so counters
 // are compared with their values before the move.
 func TestPrometheusScrapesAMove(t *testing.T) {
@@ -53,6 +66,10 @@ func TestPrometheusScrapesAMove(t *testing.T) {
 	for _, path := range []string{"/healthz", "/readyz"} {
 		assert.Equal(t, "ok\n", string(httpGet(t, targets[0], path)))
 	}
+	unhealthy := m.file(t, "ams", "unhealthy.yaml", []byte(oneOfEachReason))
+	m.do(t, "ams", "apply", "-f", unhealthy)
+	defer m.do(t, "ams", "delete", "-f", unhealthy)
+	p.await(`count(drover_object_unhealthy{name="nowhere"}) == 3 * 4 and count(drover_unhealthy_objects == 1) == 3 * 4`)
 	idle := httpGet(t, targets[0], "/metrics")
 	const (
 		moves    = `drover_migrations_total{node="ams", result="succeeded", mode="pre-copy"}`

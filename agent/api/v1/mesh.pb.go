@@ -179,7 +179,11 @@ type StatusResponse struct {
 	// The names of the copies that failovers have left.
 	Copies []string `protobuf:"bytes,29,rep,name=copies,proto3" json:"copies,omitempty"`
 	// Set while the node works from a saved state, because it has not reached a quorum since it started.
-	StateSaved    *timestamppb.Timestamp `protobuf:"bytes,30,opt,name=state_saved,json=stateSaved,proto3" json:"state_saved,omitempty"`
+	StateSaved *timestamppb.Timestamp `protobuf:"bytes,30,opt,name=state_saved,json=stateSaved,proto3" json:"state_saved,omitempty"`
+	// How many pods should be ready, and are not. This and the next field are unset while the node knows no leader.
+	PodsNotReady int32 `protobuf:"varint,31,opt,name=pods_not_ready,json=podsNotReady,proto3" json:"pods_not_ready,omitempty"`
+	// Sorted by reason, with at most 250 for each.
+	Unhealthy     []*UnhealthyObject `protobuf:"bytes,32,rep,name=unhealthy,proto3" json:"unhealthy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -424,6 +428,101 @@ func (x *StatusResponse) GetStateSaved() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *StatusResponse) GetPodsNotReady() int32 {
+	if x != nil {
+		return x.PodsNotReady
+	}
+	return 0
+}
+
+func (x *StatusResponse) GetUnhealthy() []*UnhealthyObject {
+	if x != nil {
+		return x.Unhealthy
+	}
+	return nil
+}
+
+// UnhealthyObject is a workload, a Service, or a pod without a workload that needs attention.
+type UnhealthyObject struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in a manifest, such as "Deployment".
+	Kind      string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Namespace string `protobuf:"bytes,2,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	// Without the namespace.
+	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	// Failed, ShortOfPods, NoEndpoints or NotReady.
+	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	// A sentence that names the object. It can contain text from users and pods.
+	Message       string `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnhealthyObject) Reset() {
+	*x = UnhealthyObject{}
+	mi := &file_mesh_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnhealthyObject) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnhealthyObject) ProtoMessage() {}
+
+func (x *UnhealthyObject) ProtoReflect() protoreflect.Message {
+	mi := &file_mesh_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnhealthyObject.ProtoReflect.Descriptor instead.
+func (*UnhealthyObject) Descriptor() ([]byte, []int) {
+	return file_mesh_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *UnhealthyObject) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *UnhealthyObject) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *UnhealthyObject) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *UnhealthyObject) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *UnhealthyObject) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
 // BgpSession is this node's session with one router.
 type BgpSession struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -440,7 +539,7 @@ type BgpSession struct {
 
 func (x *BgpSession) Reset() {
 	*x = BgpSession{}
-	mi := &file_mesh_proto_msgTypes[4]
+	mi := &file_mesh_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -452,7 +551,7 @@ func (x *BgpSession) String() string {
 func (*BgpSession) ProtoMessage() {}
 
 func (x *BgpSession) ProtoReflect() protoreflect.Message {
-	mi := &file_mesh_proto_msgTypes[4]
+	mi := &file_mesh_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -465,7 +564,7 @@ func (x *BgpSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BgpSession.ProtoReflect.Descriptor instead.
 func (*BgpSession) Descriptor() ([]byte, []int) {
-	return file_mesh_proto_rawDescGZIP(), []int{4}
+	return file_mesh_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *BgpSession) GetPeer() string {
@@ -525,7 +624,7 @@ const file_mesh_proto_rawDesc = "" +
 	"mesh.proto\x12\tdrover.v1\x1a\fdrills.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x10migrations.proto\"\x0f\n" +
 	"\rStatusRequest\"\x13\n" +
 	"\x11RotateKeysRequest\"\x14\n" +
-	"\x12RotateKeysResponse\"\x98\b\n" +
+	"\x12RotateKeysResponse\"\xf8\b\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04site\x18\x02 \x01(\tR\x04site\x12\x18\n" +
@@ -563,7 +662,15 @@ const file_mesh_proto_rawDesc = "" +
 	"\rclock_problem\x18\x1c \x01(\tR\fclockProblem\x12\x16\n" +
 	"\x06copies\x18\x1d \x03(\tR\x06copies\x12;\n" +
 	"\vstate_saved\x18\x1e \x01(\v2\x1a.google.protobuf.TimestampR\n" +
-	"stateSaved\"\xba\x01\n" +
+	"stateSaved\x12$\n" +
+	"\x0epods_not_ready\x18\x1f \x01(\x05R\fpodsNotReady\x128\n" +
+	"\tunhealthy\x18  \x03(\v2\x1a.drover.v1.UnhealthyObjectR\tunhealthy\"\x89\x01\n" +
+	"\x0fUnhealthyObject\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1c\n" +
+	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x18\n" +
+	"\amessage\x18\x05 \x01(\tR\amessage\"\xba\x01\n" +
 	"\n" +
 	"BgpSession\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x10\n" +
@@ -590,33 +697,35 @@ func file_mesh_proto_rawDescGZIP() []byte {
 	return file_mesh_proto_rawDescData
 }
 
-var file_mesh_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_mesh_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_mesh_proto_goTypes = []any{
 	(*StatusRequest)(nil),         // 0: drover.v1.StatusRequest
 	(*RotateKeysRequest)(nil),     // 1: drover.v1.RotateKeysRequest
 	(*RotateKeysResponse)(nil),    // 2: drover.v1.RotateKeysResponse
 	(*StatusResponse)(nil),        // 3: drover.v1.StatusResponse
-	(*BgpSession)(nil),            // 4: drover.v1.BgpSession
-	(*timestamppb.Timestamp)(nil), // 5: google.protobuf.Timestamp
-	(*Migration)(nil),             // 6: drover.v1.Migration
-	(*Drill)(nil),                 // 7: drover.v1.Drill
+	(*UnhealthyObject)(nil),       // 4: drover.v1.UnhealthyObject
+	(*BgpSession)(nil),            // 5: drover.v1.BgpSession
+	(*timestamppb.Timestamp)(nil), // 6: google.protobuf.Timestamp
+	(*Migration)(nil),             // 7: drover.v1.Migration
+	(*Drill)(nil),                 // 8: drover.v1.Drill
 }
 var file_mesh_proto_depIdxs = []int32{
-	5, // 0: drover.v1.StatusResponse.started:type_name -> google.protobuf.Timestamp
-	6, // 1: drover.v1.StatusResponse.migrations:type_name -> drover.v1.Migration
-	7, // 2: drover.v1.StatusResponse.drill:type_name -> drover.v1.Drill
-	4, // 3: drover.v1.StatusResponse.bgp_sessions:type_name -> drover.v1.BgpSession
-	5, // 4: drover.v1.StatusResponse.state_saved:type_name -> google.protobuf.Timestamp
-	5, // 5: drover.v1.BgpSession.since:type_name -> google.protobuf.Timestamp
-	0, // 6: drover.v1.Mesh.Status:input_type -> drover.v1.StatusRequest
-	1, // 7: drover.v1.Mesh.RotateKeys:input_type -> drover.v1.RotateKeysRequest
-	3, // 8: drover.v1.Mesh.Status:output_type -> drover.v1.StatusResponse
-	2, // 9: drover.v1.Mesh.RotateKeys:output_type -> drover.v1.RotateKeysResponse
-	8, // [8:10] is the sub-list for method output_type
-	6, // [6:8] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	6, // 0: drover.v1.StatusResponse.started:type_name -> google.protobuf.Timestamp
+	7, // 1: drover.v1.StatusResponse.migrations:type_name -> drover.v1.Migration
+	8, // 2: drover.v1.StatusResponse.drill:type_name -> drover.v1.Drill
+	5, // 3: drover.v1.StatusResponse.bgp_sessions:type_name -> drover.v1.BgpSession
+	6, // 4: drover.v1.StatusResponse.state_saved:type_name -> google.protobuf.Timestamp
+	4, // 5: drover.v1.StatusResponse.unhealthy:type_name -> drover.v1.UnhealthyObject
+	6, // 6: drover.v1.BgpSession.since:type_name -> google.protobuf.Timestamp
+	0, // 7: drover.v1.Mesh.Status:input_type -> drover.v1.StatusRequest
+	1, // 8: drover.v1.Mesh.RotateKeys:input_type -> drover.v1.RotateKeysRequest
+	3, // 9: drover.v1.Mesh.Status:output_type -> drover.v1.StatusResponse
+	2, // 10: drover.v1.Mesh.RotateKeys:output_type -> drover.v1.RotateKeysResponse
+	9, // [9:11] is the sub-list for method output_type
+	7, // [7:9] is the sub-list for method input_type
+	7, // [7:7] is the sub-list for extension type_name
+	7, // [7:7] is the sub-list for extension extendee
+	0, // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_mesh_proto_init() }
@@ -632,7 +741,7 @@ func file_mesh_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mesh_proto_rawDesc), len(file_mesh_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

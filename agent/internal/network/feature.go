@@ -7,6 +7,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/mesh"
 	"github.com/drover-mesh/drover/agent/internal/mesh/offline"
 	"github.com/drover-mesh/drover/agent/internal/network/bgp"
+	"github.com/drover-mesh/drover/agent/internal/network/catalog"
 	"github.com/drover-mesh/drover/agent/internal/network/echo"
 	"github.com/drover-mesh/drover/agent/internal/network/flows"
 	"github.com/drover-mesh/drover/agent/internal/network/nat"
@@ -26,6 +27,7 @@ type Feature struct {
 	Flows   *flows.Carrier
 	BGP     *bgp.Speaker
 	Paths   traversal.Reporter
+	Catalog *catalog.Cache
 	// Problems says which of Services, names and policies this node could not set up, and why.
 	Problems func() []string
 	// OnFlush adds what repairs another nftables table after a firewall's reload. Call it before the agent starts.
@@ -47,7 +49,7 @@ func New(env feature.Env, host Host, m mesh.Feature) (f Feature, err error) {
 		return f, err
 	}
 	self, s := env.Node.Name, newStack(env, m)
-	f.Problems, f.OnFlush, f.Close = s.allProblems, s.onFlush, tracked.Close
+	f.Catalog, f.Problems, f.OnFlush, f.Close = &s.catalog, s.allProblems, s.onFlush, tracked.Close
 	f.Paths = host.Devices.Traversal
 	hooks := routing.Hooks{Sandbox: host.Sandbox, BeforePod: s.beforePod, AfterFlush: s.restoreTables, NAT: nil}
 	if d := host.Devices; d.Tunnels != nil {

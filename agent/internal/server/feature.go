@@ -29,6 +29,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/trust"
 	"github.com/drover-mesh/drover/agent/internal/trust/users"
 	"github.com/drover-mesh/drover/agent/internal/workloads"
+	"github.com/drover-mesh/drover/agent/internal/workloads/health"
 	"github.com/drover-mesh/drover/internal/support"
 	"github.com/drover-mesh/drover/transport"
 )
@@ -72,9 +73,10 @@ func (all *Features) Work() feature.Work {
 func New(env feature.Env, stores storage.Stores, recent *support.Log, all *Features) (f Feature, err error) {
 	m := all.Mesh
 	alive := watchdog.StatusCheck(env.Config.Socket)
+	checker := &health.Checker{State: m.Quorum, Lost: m.Gossip.Lost, Catalog: all.Network.Catalog}
 	s := &Server{
 		Node: env.Node, Quorum: m.Quorum, LastKnown: m.LastKnown, Reader: m.Reader, Proposer: m.Proposer, Members: m.Members, Transport: m.Transport,
-		Peers: m.Peers, Trust: m.Trust, Audit: m.Audit, RunningDrill: all.Drills.Service.Running, Backend: newBackend(env, stores, recent, all), Log: env.Log,
+		Peers: m.Peers, Trust: m.Trust, Audit: m.Audit, RunningDrill: all.Drills.Service.Running, Backend: newBackend(env, stores, recent, all, checker), Log: env.Log,
 	}
 	forUsers, forNodes := s.mount(all.Work())
 	if err := checkMounted(forNodes, env.Kubernetes); err != nil {
@@ -83,6 +85,7 @@ func New(env feature.Env, stores storage.Stores, recent *support.Log, all *Featu
 	scrapes, err := metrics.Open(env.Config, env.Version, all.Telemetry.Counters, metrics.Sources{
 		Quorum: m.Quorum, Gossip: m.Gossip, Transport: m.Transport, Router: all.Network.Router, Pods: all.Workloads.Pods, Fence: all.Custody.Fence,
 		Store: stores.Quota, BGP: all.Network.BGP, Paths: all.Network.Paths, CaughtUp: m.Reader.CaughtUp(), Alive: alive,
+		Unhealthy: func() map[string][]api.UnhealthyObject { return checker.Report().Unhealthy },
 	}, env.LogFor("metrics"))
 	if err != nil {
 		return f, err
@@ -115,7 +118,7 @@ func New(env feature.Env, stores storage.Stores, recent *support.Log, all *Featu
 }
 
 // newBackend joins the services that [api.NewHandler] mounts, because it forwards their requests between nodes.
-func newBackend(env feature.Env, stores storage.Stores, recent *support.Log, all *Features) control.Backend {
+func newBackend(env feature.Env, stores storage.Stores, recent *support.Log, all *Features, checker *health.Checker) control.Backend {
 	n, m, podAPI, migrations := env.Node, all.Mesh, all.Workloads.Pods, all.Moves.Migrations
 	nodes := &control.Nodes{
 		Node: n, Drainer: all.Placement.Drainer, Gossip: m.Gossip, Migrations: migrations, Pods: podAPI, Proposer: m.Proposer, Quorum: m.Quorum, State: m.LastKnown,
@@ -135,7 +138,7 @@ func newBackend(env feature.Env, stores storage.Stores, recent *support.Log, all
 		},
 		Mesh: &control.Mesh{
 			Config: env.Config, Migrations: migrations, Nodes: nodes, Pods: podAPI, Quorum: m.Quorum, State: m.LastKnown, Transport: m.Transport,
-			Router: all.Network.Router, Started: env.Started, Version: env.Version, RunningDrill: all.Drills.Service.Running,
+			Router: all.Network.Router, Started: env.Started, Version: env.Version, RunningDrill: all.Drills.Service.Running, Health: checker.Report,
 			BGPSessions: all.Network.BGP.Sessions, NetworkProblems: all.Network.Problems, BackupProblem: m.Backups.Problem, ClockOffsets: m.Gossip.ClockOffsets,
 		},
 		Collector: &support.Collector{

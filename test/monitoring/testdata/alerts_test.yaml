@@ -302,3 +302,79 @@ tests:
               summary: A file system of drover is almost full.
               description: The state file system of ams has 5% free.
               runbook_url: https://github.com/drover-mesh/drover/blob/main/docs/metrics.md#the-disk-is-almost-full
+
+  - name: DroverWorkloadShortOfPods
+    interval: 1m
+    input_series:
+      - {series: 'drover_object_unhealthy{job="drover", node="ams", kind="Deployment", name="web.shop", reason="ShortOfPods"}', values: 1x5 stale}
+      - {series: 'drover_object_unhealthy{job="drover", node="fra", kind="Deployment", name="web.shop", reason="ShortOfPods"}', values: 1x20}
+      - {series: 'drover_object_unhealthy{job="drover", node="nyc", kind="Deployment", name="web.shop", reason="ShortOfPods"}', values: 1x20}
+      - {series: 'drover_object_unhealthy{job="drover", node="fra", kind="Deployment", name="brief", reason="ShortOfPods"}', values: 1x9 stale}
+      - {series: 'drover_object_unhealthy{job="drover", node="fra", kind="Deployment", name="other", reason="Failed"}', values: 1x20}
+    alert_rule_test:
+      - {alertname: DroverWorkloadShortOfPods, eval_time: 9m}
+      - alertname: DroverWorkloadShortOfPods
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {job: drover, kind: Deployment, name: web.shop, severity: warning}
+            exp_annotations:
+              summary: A workload is short of ready pods.
+              description: Deployment web.shop has had too few ready pods for 10 minutes.
+              runbook_url: https://github.com/drover-mesh/drover/blob/main/docs/metrics.md#an-application-is-not-ready
+
+  - name: DroverWorkloadFailed
+    interval: 1m
+    input_series:
+      - {series: 'drover_object_unhealthy{job="drover", node="ams", kind="Job", name="web.shop", reason="Failed"}', values: 1x0 stale}
+      - {series: 'drover_object_unhealthy{job="drover", node="fra", kind="Job", name="web.shop", reason="Failed"}', values: 1x20}
+      - {series: 'drover_object_unhealthy{job="drover", node="nyc", kind="Job", name="web.shop", reason="Failed"}', values: 1x20}
+      - {series: 'drover_object_unhealthy{job="drover", node="fra", kind="Job", name="brief", reason="Failed"}', values: 1x0 stale}
+      - {series: 'drover_object_unhealthy{job="drover", node="fra", kind="Job", name="other", reason="ShortOfPods"}', values: 1x20}
+    alert_rule_test:
+      - {alertname: DroverWorkloadFailed, eval_time: 0m}
+      - alertname: DroverWorkloadFailed
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {job: drover, kind: Job, name: web.shop, severity: warning}
+            exp_annotations:
+              summary: A Job or a rollout has failed.
+              description: Job web.shop has failed.
+              runbook_url: https://github.com/drover-mesh/drover/blob/main/docs/metrics.md#an-application-is-not-ready
+
+  - name: DroverServiceWithoutEndpoints
+    interval: 1m
+    input_series:
+      - {series: 'drover_object_unhealthy{job="drover", node="ams", kind="Service", name="web.shop", reason="NoEndpoints"}', values: 1x2 stale}
+      - {series: 'drover_object_unhealthy{job="drover", node="fra", kind="Service", name="web.shop", reason="NoEndpoints"}', values: 1x20}
+      - {series: 'drover_object_unhealthy{job="drover", node="nyc", kind="Service", name="web.shop", reason="NoEndpoints"}', values: 1x20}
+      - {series: 'drover_object_unhealthy{job="drover", node="fra", kind="Service", name="brief", reason="NoEndpoints"}', values: 1x4 stale}
+      - {series: 'drover_object_unhealthy{job="drover", node="fra", kind="Service", name="other", reason="Failed"}', values: 1x20}
+    alert_rule_test:
+      - {alertname: DroverServiceWithoutEndpoints, eval_time: 4m}
+      - alertname: DroverServiceWithoutEndpoints
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {job: drover, kind: Service, name: web.shop, severity: critical}
+            exp_annotations:
+              summary: A Service has no endpoints.
+              description: No pod has served web.shop for 5 minutes.
+              runbook_url: https://github.com/drover-mesh/drover/blob/main/docs/metrics.md#an-application-is-not-ready
+
+  - name: DroverPodNotReady
+    interval: 1m
+    input_series:
+      - {series: 'drover_object_unhealthy{job="drover", node="ams", kind="Pod", name="web.shop", reason="NotReady"}', values: 1x5 stale}
+      - {series: 'drover_object_unhealthy{job="drover", node="fra", kind="Pod", name="web.shop", reason="NotReady"}', values: 1x20}
+      - {series: 'drover_object_unhealthy{job="drover", node="nyc", kind="Pod", name="web.shop", reason="NotReady"}', values: 1x20}
+      - {series: 'drover_object_unhealthy{job="drover", node="fra", kind="Pod", name="brief", reason="NotReady"}', values: 1x9 stale}
+      - {series: 'drover_object_unhealthy{job="drover", node="fra", kind="Pod", name="other", reason="Failed"}', values: 1x20}
+    alert_rule_test:
+      - {alertname: DroverPodNotReady, eval_time: 9m}
+      - alertname: DroverPodNotReady
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {job: drover, kind: Pod, name: web.shop, severity: warning}
+            exp_annotations:
+              summary: A pod is not ready.
+              description: web.shop has not been ready for 10 minutes.
+              runbook_url: https://github.com/drover-mesh/drover/blob/main/docs/metrics.md#an-application-is-not-ready

@@ -12,6 +12,9 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
+// maxOwnProblems limits the problems in the status of a user with limits.
+const maxOwnProblems = 20
+
 // Filter removes from a response what lies outside a user's namespaces and sites.
 func Filter(v state.View, u state.User, response proto.Message) {
 	s := scope{view: v, user: u}
@@ -22,7 +25,10 @@ func Filter(v state.View, u state.User, response proto.Message) {
 	switch r := response.(type) {
 	case *droverv1.StatusResponse:
 		r.Migrations, r.Problems = visible(r.GetMigrations(), move), nil // problems name any pod
-		r.Copies = visible(r.GetCopies(), s.savedCopy)
+		r.Copies, r.Unhealthy = visible(r.GetCopies(), s.savedCopy), visible(r.GetUnhealthy(), s.seesUnhealthy)
+		for _, u := range r.GetUnhealthy()[:min(len(r.GetUnhealthy()), maxOwnProblems)] {
+			r.Problems = append(r.Problems, u.GetMessage())
+		}
 		if s.pod(r.GetDrill().GetPod()) != nil {
 			r.Drill = nil
 		}
@@ -78,6 +84,10 @@ func (s scope) seesEvent(e *droverv1.Event) error {
 		return s.namespace(resource.NamespaceOfEvent(e))
 	}
 	return cmp.Or(s.namespace(""), s.place(e.GetName())) // a node's events name pods of any namespace
+}
+
+func (s scope) seesUnhealthy(u *droverv1.UnhealthyObject) error {
+	return s.seesObject(&droverv1.StoredObject{Object: &droverv1.ObjectRef{Kind: u.GetKind(), Namespace: u.GetNamespace(), Name: u.GetName()}})
 }
 
 func (s scope) seesObject(o *droverv1.StoredObject) error {

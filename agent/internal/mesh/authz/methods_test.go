@@ -254,7 +254,7 @@ func TestListsAreFiltered(t *testing.T) {
 		{"Checkpoints/List", "checkpoints", `{"pod":"POD","node":"NODE"}`}, {"Volumes/ListKept", "pods", `{"pod":"POD","node":"NODE"}`},
 		{"Topology/GetTopology", "pods", named}, {"Topology/GetTopology", "traffic", `{"pod":"POD"}`},
 		{"Topology/GetTopology", "traffic", `{"pod":"web.shop","peer":"POD"}`},
-		{"Objects/ListObjects", "objects", `{"object":{"kind":"Pod","name":"POD"}}`},
+		{"Objects/ListObjects", "objects", `{"object":{"kind":"Pod","name":"POD"}}`}, {"Mesh/Status", "unhealthy", `{"kind":"Pod","name":"POD"}`},
 	} {
 		item := func(pod, node string) string { return strings.NewReplacer("POD", pod, "NODE", node).Replace(c[2]) }
 		for _, name := range []string{"shop", "eu", "viewer"} {
@@ -265,6 +265,16 @@ func TestListsAreFiltered(t *testing.T) {
 			assert.Equal(t, name == "viewer", strings.Contains(protojson.Format(resp), "db.bank"), "%s for %s", c[0], name)
 		}
 	}
+}
+
+func TestAUserWithLimitsSeesOnlyTheirOwnProblems(t *testing.T) {
+	v := rolesMesh(t)
+	status := &droverv1.StatusResponse{Problems: []string{"node nyc is dead", "ours", "theirs"}, Unhealthy: []*droverv1.UnhealthyObject{
+		{Kind: "Deployment", Namespace: "bank", Name: "db", Message: "theirs"}, {Kind: "Service", Namespace: "shop", Name: "web", Message: "ours"},
+	}}
+	u, _ := v.User("shop")
+	Filter(v, u, status)
+	assert.Equal(t, []string{"ours"}, status.GetProblems())
 }
 
 func TestNamesHoldNoSecret(t *testing.T) {

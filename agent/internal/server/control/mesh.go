@@ -14,6 +14,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/moves"
 	"github.com/drover-mesh/drover/agent/internal/network/nat"
 	"github.com/drover-mesh/drover/agent/internal/network/routing"
+	"github.com/drover-mesh/drover/agent/internal/workloads/health"
 	"github.com/drover-mesh/drover/agent/internal/workloads/podapi"
 	"github.com/drover-mesh/drover/configs"
 	"github.com/drover-mesh/drover/internal/task"
@@ -28,6 +29,7 @@ type Mesh struct {
 	BGPSessions     func(context.Context) []api.BGPSession
 	ClockOffsets    func() map[string]time.Duration
 	Config          configs.Config
+	Health          func() health.Report
 	Migrations      *moves.Migrations
 	NetworkProblems func() []string
 	Nodes           *Nodes
@@ -86,20 +88,7 @@ func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 			s.Problems = append(s.Problems, cluster.DescribeLag(n.Name, quorum.Lag(n.Lag)))
 		}
 	}
-	for _, p := range v.Pods() {
-		s.PodsTotal++
-		if p.Node == h.Config.Node {
-			s.PodsHere++
-			switch d := h.Pods.Describe(p); {
-			case d.Phase == api.PodFailed:
-				s.Problems = append(s.Problems, fmt.Sprintf("pod %s failed: %s", p.Name, d.Reason))
-			case slices.ContainsFunc(d.Containers, api.Container.BacksOff):
-				s.Problems = append(s.Problems, fmt.Sprintf("pod %s is in %s: %s", p.Name, api.CrashLoopBackOff, d.Reason))
-			case d.Phase == api.PodFrozen && d.Reason != "":
-				s.Problems = append(s.Problems, fmt.Sprintf("pod %s is frozen: %s", p.Name, d.Reason))
-			}
-		}
-	}
+	s.PodsTotal, s.PodsHere = len(v.Pods()), len(v.PodsAt(h.Config.Node))
 	s.Problems = append(s.Problems, h.brokenTunnels(nodes)...)
 	if tunnels := h.Router.Tunnels; tunnels != nil {
 		s.Problems = append(s.Problems, nat.Problems(ctx, tunnels.Traversal, v, h.Config.Node)...)
@@ -134,6 +123,7 @@ func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 			s.Problems = append(s.Problems, fmt.Sprintf("the move of pod %s can't end: %s", m.Pod, why))
 		}
 	}
+	addUnhealthy(&s, h.Health(), h.troubledPods(v))
 	return s, nil
 }
 

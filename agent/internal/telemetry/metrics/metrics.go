@@ -32,6 +32,7 @@ const (
 	maxRunningMoves = 32
 	maxPods         = 100
 	maxPeers        = 32
+	maxUnhealthy    = 10 // for each reason
 )
 
 // Sources are the components that the metrics are read from.
@@ -65,6 +66,8 @@ type Sources struct {
 		Sessions(ctx context.Context) []api.BGPSession
 	}
 	Paths traversal.Reporter
+	// Unhealthy returns the mesh's unhealthy objects by reason, or nil if this node can't tell.
+	Unhealthy func() map[string][]api.UnhealthyObject
 	// CaughtUp is closed once the node has registered, and has everything that was committed before.
 	CaughtUp <-chan struct{}
 	// Alive returns nil if the agent's own components respond.
@@ -118,7 +121,8 @@ func Open(c configs.Config, version string, counters Counters, from Sources, log
 	labelled := prometheus.WrapRegistererWith(prometheus.Labels{"node": c.Node, "site": c.Site}, registry)
 	labelled.MustRegister(buildInfo(version), s.Moves.total, s.Moves.sent, s.Moves.downtime, s.Moves.duration, s.Moves.steps,
 		collector(s.Moves.collectRunning), s.Failovers.total, s.Failovers.stranded, s.Policies.unenforced,
-		collector(s.mesh.collect), collector(s.pods.collect), collector(s.store.collect), collector(from.collectBGP), collector(from.collectPaths))
+		collector(s.mesh.collect), collector(s.pods.collect), collector(s.store.collect), collector(from.collectBGP), collector(from.collectPaths),
+		collector(s.mesh.collectUnhealthy))
 	return s, nil
 }
 

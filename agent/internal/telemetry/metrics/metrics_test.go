@@ -46,6 +46,20 @@ func TestMeshAndPods(t *testing.T) {
 	assert.NotContains(t, n.scrape(), "drover_container_restarts_total{pod=unread}", "unknown is not 0")
 }
 
+func TestOnlyAServerThatCanTellReportsUnhealthyObjects(t *testing.T) {
+	const count = "drover_unhealthy_objects{reason=NoEndpoints}"
+	n := startNode(t)
+	assert.NotContains(t, n.scrape(), count, "unknown is not 0")
+	n.set(func() {
+		n.sick = map[string][]api.UnhealthyObject{api.UnhealthyShortOfPods: {{Kind: "Deployment", Namespace: "shop", Name: "web"}}}
+	})
+	assert.Subset(t, n.scrape(), map[string]float64{
+		count: 0, "drover_unhealthy_objects{reason=ShortOfPods}": 1, "drover_object_unhealthy{kind=Deployment,name=web.shop,reason=ShortOfPods}": 1,
+	})
+	n.set(func() { n.status.Voters = []string{"ams"} })
+	assert.NotContains(t, n.scrape(), count)
+}
+
 func TestLeaderChangesBetweenScrapesAreCounted(t *testing.T) {
 	n := startNode(t)
 	for _, leader := range []string{"ams", "", "ams", "nyc", "", "ams"} {
@@ -118,11 +132,19 @@ func TestSeriesAreBoundedInALargeMesh(t *testing.T) {
 		pods = append(pods, api.Pod{Name: name, Phase: api.PodRunning, Containers: []api.Container{{State: "Running", Restarts: i}}})
 		startMove(n, name).Memory(observe.Memory{Unsent: 1})
 	}
+	sick := map[string][]api.UnhealthyObject{}
+	for _, reason := range []string{api.UnhealthyFailed, api.UnhealthyShortOfPods, api.UnhealthyNoEndpoints, api.UnhealthyNotReady} {
+		for i := range 1000 {
+			sick[reason] = append(sick[reason], api.UnhealthyObject{Kind: "Job", Name: fmt.Sprint("job-", i)})
+		}
+	}
+	n.set(func() { n.sick = sick })
 	n.set(func() { n.members, n.pods = append(members, gossip.Member{Node: "nyc", State: gossip.Alive}), pods })
 	n.await(map[string]float64{"drover_pods{phase=Running}": 300, "drover_store_used_bytes{kind=images}": 7, "drover_container_restarts_total{pod=pod-299}": 299})
 
 	got := n.scrape()
 	assert.LessOrEqual(t, len(got), 1000, "docs/reference/metrics.md promises that")
+	assert.EqualValues(t, 1000, got["drover_unhealthy_objects{reason=Failed}"], "the count has no limit")
 	assert.Contains(t, got, "drover_standby_lag_seconds{pod=pod-299}", "the most overdue")
 	assert.Contains(t, got, "drover_peer_rtt_seconds{peer=nyc,peer_site=nyc}", "a server")
 	for site := range 20 {

@@ -42,6 +42,7 @@ type testNode struct {
 	status  quorum.Status
 	members []gossip.Member
 	pods    []api.Pod
+	sick    map[string][]api.UnhealthyObject
 	scans   int
 	hangs   error
 }
@@ -64,6 +65,7 @@ func startNode(t *testing.T) *testNode {
 		machine: agenttest.ThreeNodes(t, "redis").Machine, status: quorum.Status{Leader: "ams", Term: 3, Voters: []string{"ams", "fra", "nyc"}},
 	}
 	from := Sources{Quorum: n, Gossip: n, Transport: n, Router: n, Pods: n, Fence: n, Store: n, BGP: n, CaughtUp: n.caughtUp, Alive: n.alive}
+	from.Unhealthy = func() (all map[string][]api.UnhealthyObject) { n.set(func() { all = n.sick }); return all }
 	from.Paths = func(context.Context) (traversal.Status, error) {
 		return traversal.Status{Paths: []traversal.Path{{Node: "nyc", Relay: "fra", Reason: "the NAT of nyc changes ports"}}}, nil
 	}

@@ -143,6 +143,42 @@ groups:
           description: The containers of {{ $labels.pod }} have restarted at least four times in 30 minutes.
           runbook_url: https://github.com/drover-mesh/drover/blob/main/docs/metrics.md#a-pod-keeps-restarting
 
+      - alert: DroverWorkloadShortOfPods
+        expr: max by (job, kind, name) (drover_object_unhealthy{reason="ShortOfPods"})
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: A workload is short of ready pods.
+          description: "{{ $labels.kind }} {{ $labels.name }} has had too few ready pods for 10 minutes."
+          runbook_url: https://github.com/drover-mesh/drover/blob/main/docs/metrics.md#an-application-is-not-ready
+
+      - alert: DroverWorkloadFailed
+        expr: max by (job, kind, name) (drover_object_unhealthy{reason="Failed"})
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: A Job or a rollout has failed.
+          description: "{{ $labels.kind }} {{ $labels.name }} has failed."
+          runbook_url: https://github.com/drover-mesh/drover/blob/main/docs/metrics.md#an-application-is-not-ready
+
+      - alert: DroverServiceWithoutEndpoints
+        expr: max by (job, kind, name) (drover_object_unhealthy{reason="NoEndpoints"})
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: A Service has no endpoints.
+          description: "No pod has served {{ $labels.name }} for 5 minutes."
+          runbook_url: https://github.com/drover-mesh/drover/blob/main/docs/metrics.md#an-application-is-not-ready
+
+      - alert: DroverPodNotReady
+        expr: max by (job, kind, name) (drover_object_unhealthy{reason="NotReady"})
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: A pod is not ready.
+          description: "{{ $labels.name }} has not been ready for 10 minutes."
+          runbook_url: https://github.com/drover-mesh/drover/blob/main/docs/metrics.md#an-application-is-not-ready
+
       - alert: DroverCertificateExpiring
         expr: drover_certificate_expiry_timestamp_seconds - time() < 21 * 86400
         for: 15m
