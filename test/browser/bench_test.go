@@ -14,6 +14,7 @@ import (
 
 // probe runs before the page's scripts. It times each redraw with its layout, and notes when the map has first been painted.
 const probe = `
+	sessionStorage.setItem('wanted', '#/overview');
 	window.updates = [];
 	window.nextFrame = requestAnimationFrame.bind(window);
 	window.requestAnimationFrame = (draw) => nextFrame(() => {

@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/http"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -45,7 +46,8 @@ var world = []place{
 type mesh struct {
 	socket string // of the first node
 	first  *agent
-	old    atomic.Bool // the first node lacks the services Events and Sites
+	app    application
+	old    atomic.Bool // the first node lacks the services in newer
 	stop   func()      // stops the first node
 	start  func()
 }
@@ -148,16 +150,18 @@ func newMesh(t testing.TB, sites, nodeCount, podCount, moving int) *mesh {
 		for _, pod := range pods[moving:min(podCount, moving+20)] {
 			a.addMove(pod, nodes[nodeCount-1].Name, 120+80*random.Float64())
 		}
-		m.socket, m.first = socket, a
-		m.start = func() { m.stop = serve(t, socket, m.asOld(withTopology(handler))) }
+		m.socket, m.first, m.app.pods = socket, a, pods
+		m.start = func() { m.stop = serve(t, socket, m.asOld(m.app.before(withTopology(handler)))) }
 		m.start()
 	}
 	return m
 }
 
+var newer = regexp.MustCompile(`^/drover\.v1\.(Events|Sites|Objects|Usage)/`)
+
 func (m *mesh) asOld(handler http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if m.old.Load() && (strings.HasPrefix(r.URL.Path, "/drover.v1.Events/") || strings.HasPrefix(r.URL.Path, "/drover.v1.Sites/")) {
+		if m.old.Load() && newer.MatchString(r.URL.Path) {
 			http.NotFound(w, r)
 			return
 		}

@@ -81,8 +81,15 @@ func TestViews(t *testing.T) {
 		return u
 	}
 
+	t.Run("workloads", func(t *testing.T) {
+		m := newShop(t)
+		open(t, m)
+		checkWorkloads(t, b, m)
+	})
+
 	t.Run("map", func(t *testing.T) {
 		open(t, newMesh(t, 4, 5, 12, 1))
+		b.Go("#/overview")
 		b.AwaitText(".rtt", "87 ms") // from Frankfurt to New York, which the asked node has not measured
 		b.AwaitText(".mover", "redis-0")
 		b.AwaitText(".current", "Sending memory")
@@ -166,11 +173,13 @@ func TestViews(t *testing.T) {
 
 	t.Run("large", func(t *testing.T) {
 		open(t, newMesh(t, 100, 100, 2000, 3))
+		b.Go("#/overview")
 		b.Await("document.querySelectorAll('.site').length === 100")
 		inspect(t, b, "100-sites")
 
 		m := newMesh(t, 10, 100, 2000, 3)
 		open(t, m)
+		b.Go("#/overview")
 		b.Await("document.querySelectorAll('.tile').length === 100")
 		inspect(t, b, "100-nodes")
 		b.Go("#/pods")
@@ -188,6 +197,8 @@ func TestViews(t *testing.T) {
 	t.Run("states", func(t *testing.T) {
 		m := newMesh(t, 2, 2, 0, 0)
 		u := open(t, m)
+		b.AwaitText(".empty", "No workloads yet")
+		b.Go("#/overview")
 		b.AwaitText(".current", "No moves yet")
 		inspect(t, b, "empty")
 
@@ -200,6 +211,9 @@ func TestViews(t *testing.T) {
 		b.AwaitText(".current", "This agent is too old")
 		b.AwaitText(".rtt", "9 ms")
 		inspect(t, b, "old")
+		b.Go("#/")
+		b.AwaitText("h1", "Workloads")
+		b.AwaitText(".empty", "This agent is too old")
 
 		require.Empty(t, Eval[string](b, "document.cookie"))
 		b.Open(strings.Replace(u.Link, "127.0.0.1", "localhost", 1)) // another origin, which has no session

@@ -74,6 +74,8 @@ func TestWebViewScreenshot(t *testing.T) {
 	ui, tab := browser.StartUI(t, executable, socket), browser.NewTab(t)
 	tab.Open(ui.Link)
 	tab.Resize(1360, 772)
+	tab.AwaitText("h1", "Workloads")
+	tab.Go("#/overview")
 	tab.AwaitText(".rtt", " ms")
 
 	// The picture shows the result of one move, while a slow one is still on the map.

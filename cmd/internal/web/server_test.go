@@ -134,7 +134,7 @@ func TestOnlyListedCallsReachTheAgent(t *testing.T) {
 	backend := &apitest.Backend{Node: "ams", Pods: []api.Pod{{Name: "redis", Node: "ams"}}}
 	s := newServer(t, backend)
 	session := login(t, s, newToken(s))
-	for _, call := range []string{"Containers/Exec", "Pods/Remove", "Pods/Run", "Enrolment/CreateToken", "Pods/Get/../Remove", "Pods/Get%2f..%2fRemove"} {
+	for _, call := range []string{"Containers/Exec", "Pods/Remove", "Pods/Run", "Objects/DeleteObjects", "Enrolment/CreateToken", "Pods/Get/../Remove", "Pods/Get%2f..%2fRemove"} {
 		code := post(s, "/api/drover.v1."+call, session, `{"name": "redis"}`).Code
 		assert.Contains(t, []int{http.StatusForbidden, http.StatusTemporaryRedirect}, code, call)
 	}

@@ -15,10 +15,13 @@ import { node, nodes } from './views/nodes.js';
 import { overview } from './views/overview.js';
 import { pod } from './views/pod.js';
 import { pods } from './views/pods.js';
+import { services } from './views/services.js';
 import { topology } from './views/topology.js';
+import { volumes } from './views/volumes.js';
+import { workload, workloads } from './views/workloads.js';
 
-const LISTS = new Map(Object.entries({ '': overview, pods, nodes, topology, moves, events }));
-const DETAILS = new Map(Object.entries({ pods: pod, nodes: node, moves: move }));
+const LISTS = new Map(Object.entries({ workloads, overview, pods, services, volumes, nodes, topology, moves, events }));
+const DETAILS = new Map(Object.entries({ workloads: workload, pods: pod, nodes: node, moves: move }));
 const notFound = () => () => [heading({ title: 'Not found' }), empty('There is no such page')];
 
 const app = document.getElementById('app');
@@ -35,7 +38,7 @@ async function open() {
     loginError = await login(token).catch((error) => error);
   }
   route = currentRoute();
-  document.title = `${route.name || capital(route.section) || 'Overview'} · drover`;
+  document.title = `${route.name || capital(route.section)} · drover`;
   if (hasSession()) {
     status ??= poll(nextStatus(), 1000, 'Mesh/Status');
     view = ((route.name ? DETAILS : LISTS).get(route.section) ?? notFound)({ route, status, signal: nextView() });

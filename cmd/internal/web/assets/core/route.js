@@ -5,7 +5,7 @@ import { redraw } from './live.js';
 export function currentRoute() {
   const [path, search = ''] = location.hash.replace(/^#\/?/, '').split(/\?(.*)/);
   const [section, name] = path.split('/');
-  return { section, name: name && decode(name), query: Object.fromEntries(new URLSearchParams(search)) };
+  return { section: section || 'workloads', name: name && decode(name), query: Object.fromEntries(new URLSearchParams(search)) };
 }
 
 function decode(text) {

@@ -1,4 +1,4 @@
-// Says in one word how a pod, node or move is doing, and gives that word a tone: good, busy, warn, bad or idle.
+// Says in one word how a workload, pod, node or move is doing, and gives that word a tone: good, busy, warn, bad or idle.
 
 import { capital } from './format.js';
 
@@ -6,9 +6,26 @@ const POD_TONES = {
   Running: 'good', Migrating: 'busy', Frozen: 'busy', Pending: 'warn', NotReady: 'warn', Unknown: 'warn', Terminating: 'idle', Succeeded: 'idle', Stopped: 'idle',
 };
 const MOVE_TONES = { running: 'busy', succeeded: 'good', cancelled: 'idle', refused: 'warn', interrupted: 'warn' };
+const WORKLOAD_TONES = { Ready: 'good', Scheduled: 'good', Progressing: 'busy', Active: 'busy', Failed: 'bad' };
+
+/** workloadStatus takes the agent's verdict, if it has one. A workload is good only with all of its pods ready. */
+export function workloadStatus({ kind, status: { phase = 'Progressing', reason, ready = 0, desired } = {} }, verdict) {
+  if (verdict) return verdict.reason === 'Failed' ? { text: 'Failed', tone: 'bad' } : { text: 'Short of pods', tone: Number(ready) ? 'warn' : 'bad' };
+  if (phase === 'Ready' && !desired && kind !== 'DaemonSet') return { text: 'Scaled to 0', tone: 'idle' };
+  if (reason === 'it is suspended') return { text: 'Suspended', tone: 'idle' };
+  return { text: phase, tone: WORKLOAD_TONES[phase] ?? 'idle' };
+}
+
+const serving = (pod) => (pod.containers ?? []).filter((c) => !c.init || c.sidecar);
+
+export const isReady = (pod) => serving(pod).every((c) => c.ready);
+
+export const readyCount = (pod) => `${serving(pod).filter((c) => c.ready).length}/${serving(pod).length}`;
 
 export function podStatus(pod) {
   const text = pod.status ?? pod.phase ?? 'Unknown'; // an older agent sends only the phase
+  if (text === 'Running' && !isReady(pod)) return { text: 'NotReady', tone: 'warn' };
+  if (text === 'Frozen' && pod.reason) return { text, tone: 'bad' }; // fenced, not paused for a checkpoint
   return { text, tone: POD_TONES[text] ?? (pod.phase === 'Pending' && !text.includes('BackOff') ? 'warn' : 'bad') };
 }
 

@@ -12,6 +12,10 @@ const TILE = 28;
 const podsOf = (site) => site.nodes.flatMap((node) => node.podList);
 const byTone = (pods) => pods.map((pod) => ({ pod, ...podStatus(pod) })).sort((a, b) => TONES.indexOf(a.tone) - TONES.indexOf(b.tone));
 const columns = (site) => Math.max(3, Math.ceil(Math.sqrt(site.nodes.length * 1.5)));
+const nodeTone = (node) => {
+  const { tone } = nodeStatus(node);
+  return tone === 'good' && node.podList.some((pod) => ['bad', 'warn'].includes(podStatus(pod).tone)) ? 'warn' : tone;
+};
 const chipRows = (node) => (node.podList.length > 2 ? 2 : 1);
 
 /**
@@ -55,7 +59,7 @@ function namedNode(node) {
   const shown = pods.length > MAX_CHIPS ? pods.slice(0, MAX_CHIPS - 1) : pods;
   return h('div.node', { key: node.name },
     h('a', { href: href('nodes', node.name) },
-      h('i.dot', { class: tone }), h('span', node.name), h('small', tone === 'good' ? node.role === 'leader' && 'leader' : text)),
+      h('i.dot', { class: nodeTone(node) }), h('span', node.name), h('small', tone === 'good' ? node.role === 'leader' && 'leader' : text)),
     h('div.chips',
       shown.map(({ pod, ...status }) =>
         h('a.chip', { key: pod.name, class: status.tone, href: href('pods', pod.name), title: `${pod.name}: ${status.text}` }, pod.name)),
@@ -65,11 +69,11 @@ function namedNode(node) {
 
 /** tile draws a node as a square with a dot for each pod. The keyboard reaches it through its site's list of nodes. */
 function tile(node) {
-  const { text, tone } = nodeStatus(node);
+  const { text } = nodeStatus(node);
   const side = Math.max(3, Math.ceil(Math.sqrt(node.podList.length)));
   const dots = Map.groupBy(byTone(node.podList).map((pod, i) => ({ tone: pod.tone, d: `M${i % side} ${Math.floor(i / side)}h0` })), (dot) => dot.tone);
   const title = `${node.name}: ${text}, ${count(node.podList.length, 'pod')}`;
-  return h('a.tile', { key: node.name, class: tone, href: href('nodes', node.name), tabindex: -1, title },
+  return h('a.tile', { key: node.name, class: nodeTone(node), href: href('nodes', node.name), tabindex: -1, title },
     h('svg', { viewBox: `-0.5 -0.5 ${side} ${side}`, 'aria-hidden': 'true' },
       [...dots].map(([kind, all]) => h('path', { key: kind, class: kind, d: all.map((dot) => dot.d).join('') }))));
 }

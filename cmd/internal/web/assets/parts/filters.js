@@ -1,7 +1,7 @@
 // Form controls, and lists that they filter. A filter's value lives in the address, so that it can be linked to.
 
 import { h } from '../core/dom.js';
-import { number } from '../core/format.js';
+import { byName, number } from '../core/format.js';
 import { redraw } from '../core/live.js';
 import { setQuery } from '../core/route.js';
 
@@ -24,6 +24,8 @@ export function selectFilter(route, name, label, choices, changed) {
   const onchange = (e) => { setQuery(route, name, e.target.value); changed?.(); };
   return h('select', { key: name, name, 'aria-label': label, value, onchange }, options([['', label], ...choices, ...(listed ? [] : [value])]));
 }
+
+export const namespaceFilter = (route, all) => selectFilter(route, 'namespace', 'All namespaces', [...new Set(all.map((o) => o.namespace ?? 'default'))].sort(byName));
 
 export const filters = (...controls) => h('div.filters', { role: 'search' }, controls);
 

@@ -3,6 +3,7 @@
 import { h } from '../core/dom.js';
 import { byName, date, duration, size } from '../core/format.js';
 import { poll, slot } from '../core/live.js';
+import { WORKLOAD_KINDS } from '../core/objects.js';
 import { href } from '../core/route.js';
 import { moveStatus } from '../core/status.js';
 import { searchFilter, selectFilter } from './filters.js';
@@ -44,11 +45,18 @@ export function coverage({ since, missing = [], truncated } = {}) {
 }
 
 const reason = (e) => badge({ text: e.reason, tone: e.type === 'Warning' ? 'warn' : 'idle' });
-const subject = (e) => (e.kind === 'pod' ? podLink(e.name) : nodeLink(e.name));
 const message = (e) => [
   e.move ? h('a.quiet', { href: href('moves', e.move) }, e.message) : e.message,
   e.count > 1 && h('span.muted', ` (${e.count} times)`),
 ];
+
+function subject({ kind, name }) {
+  if (kind === 'pod') return podLink(name);
+  if (kind === 'node') return nodeLink(name);
+  const key = `${kind}/${name}`;
+  if (WORKLOAD_KINDS.some((k) => k.toLowerCase() === kind)) return h('a', { href: href('workloads', key) }, key);
+  return kind === 'service' ? h('a', { href: href('services', '', { q: name }) }, key) : h('span', key);
+}
 
 export function eventTable(events) {
   return table('Events', [
@@ -60,12 +68,15 @@ export function eventTable(events) {
   ], events, (e) => e.id);
 }
 
-/** latestEvents returns a function that draws a card with the last few events of a filter. It leaves out the steps of moves. */
-export function latestEvents(signal, title, filter, most) {
-  const events = poll(signal, 3000, 'Events/List', { filter, limit: most * EVENTS_PER_MOVE });
+/**
+ * latestEvents returns a function that draws a card with the last few events of a filter. It leaves out the steps of moves.
+ * keep(event), if given, selects what the filter can't.
+ */
+export function latestEvents(signal, title, filter, most, keep) {
+  const events = poll(signal, 3000, 'Events/List', { filter, limit: keep ? LIMIT : most * EVENTS_PER_MOVE });
   const item = (e) => h('li', { key: e.id }, h('div', reason(e), !filter.pod && subject(e), ago(e.time)), h('p', message(e)));
   return () => card(title, h('a', { href: href('events', '', filter) }, 'All events'), loaded(events, (data) => {
-    const shown = (data.events ?? []).filter((e) => e.reason !== 'MoveStep').slice(-most).reverse();
+    const shown = (data.events ?? []).filter((e) => e.reason !== 'MoveStep' && (!keep || keep(e))).slice(-most).reverse();
     return shown.length ? h('ul.feed', shown.map(item)) : empty('No events yet');
   }));
 }

@@ -6,7 +6,7 @@ import { redraw } from '../core/live.js';
 import { href } from '../core/route.js';
 import { notice } from './widgets.js';
 
-const SECTIONS = ['', 'pods', 'nodes', 'topology', 'moves', 'events'];
+const SECTIONS = ['workloads', 'overview', 'pods', 'services', 'volumes', 'nodes', 'topology', 'moves', 'events'];
 const NEXT_THEME = { system: 'dark', dark: 'light', light: 'system' };
 const THEME_ICONS = {
   system: 'M8 2a6 6 0 1 0 0 12A6 6 0 0 0 8 2v12M8 5h5M8 8h6M8 11h5',
@@ -23,7 +23,7 @@ export function shell(route, status, content) {
       brand(),
       h('nav', { 'aria-label': 'Sections' }, SECTIONS.map((section) =>
         h('a', { href: href(section), 'aria-current': section === route.section && 'page' },
-          capital(section || 'overview'), section === 'moves' && moving > 0 && h('span.count', { title: `${moving} running` }, moving)))),
+          capital(section), section === 'moves' && moving > 0 && h('span.count', { title: `${moving} running` }, moving)))),
       h('span.agent', h('i.dot', { class: status.error ? 'bad' : status.data ? 'good' : 'idle' }),
         status.error ? 'Disconnected' : status.data ? `Connected to ${status.data.node}` : 'Connecting…'),
       themeButton()),

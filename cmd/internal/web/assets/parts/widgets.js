@@ -1,7 +1,7 @@
 // The small building blocks of all views.
 
 import { h } from '../core/dom.js';
-import { age, capital, date, percent } from '../core/format.js';
+import { age, capital, date, percent, size } from '../core/format.js';
 import { href } from '../core/route.js';
 
 export const badge = ({ text, tone }) => h('span.badge', { class: tone }, text);
@@ -49,6 +49,10 @@ export function table(label, columns, rows, keyOf) {
     h('thead', h('tr', columns.map(([title, , kind]) => h('th', { scope: 'col', class: kind }, title)))),
     h('tbody', rows.map((row) => h('tr', { key: keyOf(row) }, columns.map(([, cell, kind]) => h('td', { class: kind }, cell(row))))))));
 }
+
+/** usageColumns are the columns for what a row uses. usageOf(row) gives nothing if that is unknown. */
+export const usageColumns = (usageOf, suffix = '') => [['CPU', (used) => `${used.cpuMilli}m`], ['Memory', (used) => size(used.memoryBytes)]]
+  .map(([title, format]) => [title + suffix, (row) => [usageOf(row)].map((used) => (used ? format(used) : '–')), 'num extra']);
 
 export function empty(title, hint, command) {
   return h('div.empty', h('strong', title), hint && h('p', hint), command && h('code', command));

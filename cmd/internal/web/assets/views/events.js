@@ -13,7 +13,7 @@ export function events({ route, signal }) {
     filters(searchFilter(route, 'q', 'Search events'), history.controls(), selectFilter(route, 'type', 'Any type', ['Warning', 'Normal'])),
     h('div.card', loaded(history.result, (data) => {
       const { q, type } = route.query;
-      const found = (data.events ?? []).filter((e) => (!type || e.type === type) && matches(q, e.reason, e.name, e.node, e.message, e.move)).reverse();
+      const found = (data.events ?? []).filter((e) => (!type || e.type === type) && matches(q, e.reason, `${e.kind}/${e.name}`, e.node, e.message, e.move)).reverse();
       return [found.length ? page(found, eventTable) : empty(Object.values(route.query).some(Boolean) ? 'No event matches' : 'No events yet'), coverage(data.coverage)];
     })),
   ];

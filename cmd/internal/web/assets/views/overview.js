@@ -1,10 +1,10 @@
-// The first page: the map, the current move, and what happened last.
+// The mesh at a glance: the map, the current move, and what happened last.
 
 import { h } from '../core/dom.js';
 import { count, duration, number } from '../core/format.js';
 import { poll, slot } from '../core/live.js';
 import { href } from '../core/route.js';
-import { moveStatus, nodeStatus, podStatus } from '../core/status.js';
+import { isReady, moveStatus, nodeStatus, podStatus } from '../core/status.js';
 import { siteMap } from '../map/map.js';
 import { fromRecord, watchMove } from '../move/model.js';
 import { roundsPlot } from '../move/rounds.js';
@@ -67,7 +67,7 @@ function ownTrips(nodes, site) {
 function legend(trips) {
   return h('p.legend',
     h('span', trips.error?.code === 'unimplemented' ? 'This older agent knows only its own round trips' : 'Closer means a shorter round trip'),
-    [['good', 'Running'], ['busy', 'Moving'], ['warn', 'Waiting'], ['bad', 'Failing']].map(([tone, text]) => h('span', h('i.dot', { class: tone }), text)));
+    [['good', 'Ready'], ['busy', 'Moving'], ['warn', 'Not ready'], ['bad', 'Failing']].map(([tone, text]) => h('span', h('i.dot', { class: tone }), text)));
 }
 
 function totals(nodes, pods, running, finished) {
@@ -80,7 +80,7 @@ function totals(nodes, pods, running, finished) {
   return h('div.totals', figures(
     ['Sites', nodes ? number(new Set(nodes.map((n) => n.site)).size) : '–'],
     health('Nodes', nodes, nodeStatus, 'all ready', 'unavailable'),
-    health('Pods', pods, podStatus, 'all healthy', 'unhealthy'),
+    health('Pods', pods, (p) => (podStatus(p).tone === 'busy' && !isReady(p) ? { tone: 'warn' } : podStatus(p)), 'all healthy', 'not ready'),
     ['Moving now', number(running.length)],
     ['Median downtime', downtimes.length ? duration(median) : '–', downtimes.length > 0 && `last ${count(downtimes.length, 'move')}`]));
 }

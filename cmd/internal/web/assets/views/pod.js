@@ -1,10 +1,11 @@
 // One pod: its containers, log, events and moves.
 
 import { h } from '../core/dom.js';
-import { capital, span } from '../core/format.js';
+import { capital, size, span } from '../core/format.js';
 import { poll, redraw, slot } from '../core/live.js';
+import { pollUsage } from '../core/objects.js';
 import { href, setQuery } from '../core/route.js';
-import { podStatus, restarts } from '../core/status.js';
+import { podStatus, readyCount, restarts } from '../core/status.js';
 import { moveDialog } from '../move/dialog.js';
 import { options } from '../parts/filters.js';
 import { latestEvents, moveTable } from '../parts/history.js';
@@ -16,6 +17,7 @@ export function pod({ route, signal }) {
   const detail = poll(signal, 2000, 'Pods/Get', { name });
   const events = latestEvents(signal, 'Events', { pod: name }, 10);
   const moves = poll(signal, 3000, 'Events/ListMoves', { filter: { pod: name }, limit: 10 });
+  const usage = pollUsage(signal, { pod: name });
   const [nextLog, nextDialog] = [slot(signal), slot(signal)];
   let log = followLog(nextLog(), name, route.query.container);
   let dialog;
@@ -43,16 +45,18 @@ export function pod({ route, signal }) {
           loaded(detail, () => [card('Containers', null, containerTable(p.containers ?? [])), card('Log', containerChoice(p.containers), log())]),
           card('Moves', allMoves, loaded(moves, (data) => (data.moves ? moveTable(data.moves.toReversed(), { brief: true }) : empty('No moves yet'))))),
         h('div.stack',
-          p && card('Details', null, details(p)),
+          p && card('Details', null, details(p, usage([p]))),
           events())),
       dialog?.(),
     ];
   };
 }
 
-function details(p) {
+function details(p, used) {
   const { standby, origin } = p;
   return fields(
+    ['Ready', readyCount(p)],
+    ['Uses', used && `${used.cpuMilli}m CPU, ${size(used.memoryBytes)} memory`],
     ['Node', nodeLink(p.node)],
     ['Site', p.site],
     ['Address', h('span.mono', (p.addresses ?? [p.address]).join(', '))],
