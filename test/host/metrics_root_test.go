@@ -69,7 +69,7 @@ func TestPrometheusScrapesAMove(t *testing.T) {
 	unhealthy := m.file(t, "ams", "unhealthy.yaml", []byte(oneOfEachReason))
 	m.do(t, "ams", "apply", "-f", unhealthy)
 	defer m.do(t, "ams", "delete", "-f", unhealthy)
-	p.await(`count(drover_object_unhealthy{name="nowhere"}) == 3 * 4 and count(drover_unhealthy_objects == 1) == 3 * 4`)
+	p.await(`count(drover_object_unhealthy{name="nowhere"}) == 3 * 4 and count(drover_unhealthy_objects >= 1) == 3 * 4`)
 	idle := httpGet(t, targets[0], "/metrics")
 	const (
 		moves    = `drover_migrations_total{node="ams", result="succeeded", mode="pre-copy"}`

@@ -70,7 +70,9 @@ func TestNotReadyIsNotHealthy(t *testing.T) {
 				require.NoError(t, err)
 				var listed, served []string
 				for _, u := range s.Unhealthy {
-					listed = append(listed, u.Kind+" "+u.Reason)
+					if u.Name == "front" { // the mesh is shared with earlier tests
+						listed = append(listed, u.Kind+" "+u.Reason)
+					}
 				}
 				for _, match := range named.FindAllStringSubmatch(string(metrics), -1) {
 					served = append(served, match[1]+" "+match[2])

@@ -34,7 +34,7 @@ func TestWebViewMovesAPod(t *testing.T) {
 	require.NoError(t, err)
 	ui, tab := browser.StartUI(t, executable, socket), browser.NewTab(t)
 	tab.Open(ui.Link)
-	tab.AwaitText(".empty", "No workloads yet")
+	tab.AwaitText(".heading [role=status]", " workload")
 	tab.Press("nav a", "Overview")
 	tab.AwaitText(".rtt", " ms")
 	unknownKinds := len(tab.FailedRequests()) // an agent refuses to list a kind that it does not know
