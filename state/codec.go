@@ -96,6 +96,8 @@ func (e envelope) command() (Command, error) {
 		return strict[UseCopy](e.Body)
 	case KindDisruptPod:
 		return strict[DisruptPod](e.Body)
+	case KindImportVolume:
+		return strict[ImportVolume](e.Body)
 	case KindDeleteCopy:
 		return strict[DeleteCopy](e.Body)
 	case KindReportCopy:

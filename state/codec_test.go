@@ -63,6 +63,7 @@ func everyCommand() []Command {
 		ForgetColdMove{"c-1", "ams"},
 		UseCopy{"left-1-data", "old"},
 		DisruptPod{"web", "u1", []string{"u2"}},
+		ImportVolume{"data", "ams", "import-1"},
 		DeleteCopy{"left-1-data"},
 		ReportCopy{"left-1-data", "ams", 1, true, true, "old"},
 		FailoverUpdate{"redis", "u-1", "ams", 3, time.Unix(1, 5).UTC()},

@@ -75,6 +75,7 @@ const (
 	KindSetTrust          Kind = "SetTrust"
 	KindUseCopy           Kind = "UseCopy"
 	KindDisruptPod        Kind = "DisruptPod"
+	KindImportVolume      Kind = "ImportVolume"
 	KindDeleteCopy        Kind = "DeleteCopy"
 	KindReportCopy        Kind = "ReportCopy"
 	KindFailoverUpdate    Kind = "FailoverUpdate"

@@ -20,6 +20,8 @@ const (
 	CopyFiles CopyKind = "files"
 	// CopyStandby is a volume as it was in the last standby of a pod that is gone. The volume's next standby replaces it.
 	CopyStandby CopyKind = "standby"
+	// CopyImported is the files of an [ImportVolume], until they are in their volume.
+	CopyImported CopyKind = "import"
 )
 
 // A Copy is a set of files that no pod uses, and that may be the newest or the last of their kind.
@@ -144,15 +146,24 @@ func (u UseCopy) apply(m *Machine) Result {
 		return refused("there is no such copy")
 	case c.Pending:
 		return refused("its node %s has not set the files aside yet", c.Node).withHint("try again when that node is up")
-	case table.Has(m.t.copies, u.Volume):
-		return refused("%s is the name of a copy", u.Volume).withHint("choose another name for the volume")
-	case table.Has(m.t.volumes, u.Volume):
-		return refused("volume %s exists already", u.Volume).withHint("choose another name, or remove that volume first")
 	}
-	if reason := m.View().checkSpareCopies(c.Node, "", []string{u.Volume}); reason != "" {
+	return m.newVolumeFrom(c, u.Volume)
+}
+
+// newVolumeFrom is useCopy for a name that a user has chosen.
+func (m *Machine) newVolumeFrom(c Copy, volume string) Result {
+	switch reason := checkName("name of the volume", volume); {
+	case reason != "":
+		return refused("%s", reason)
+	case table.Has(m.t.copies, volume):
+		return refused("%s is the name of a copy", volume).withHint("choose another name for the volume")
+	case table.Has(m.t.volumes, volume):
+		return refused("volume %s exists already", volume).withHint("choose another name, or remove that volume first")
+	}
+	if reason := m.View().checkSpareCopies(c.Node, "", []string{volume}); reason != "" {
 		return refused("%s", reason)
 	}
-	m.useCopy(c, u.Volume)
+	m.useCopy(c, volume)
 	return Result{OK: true}
 }
 

@@ -42,7 +42,7 @@ const (
 	LevelNAT FeatureLevel = 11
 	// LevelHandover adds [Arm] and [Disarm], with [Reserve.Armable] and [Abort.Node], and [ForgetNode.EndMoves].
 	LevelHandover FeatureLevel = 12
-	// LevelOperations adds [ObjectCronJob] with [StatusChange.LastRun], and [ObjectRevision].
+	// LevelOperations adds [ObjectCronJob] with [StatusChange.LastRun], [ObjectRevision] and [ImportVolume].
 	LevelOperations FeatureLevel = 13
 
 	// MaxFeatureLevel is the highest level that this build understands. A command's result must never depend on it.
