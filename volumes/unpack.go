@@ -54,8 +54,9 @@ func (l *Limits) spend(e *entry) error {
 type tarKind int
 
 const (
-	rootTar  tarKind = iota // a whole root file system, or an archive of images
-	layerTar                // a layer, which may hide files of those below it
+	rootTar   tarKind = iota // a whole root file system, or an archive of images
+	layerTar                 // a layer, which may hide files of those below it
+	volumeTar                // the files of a volume, where no name has a meaning
 )
 
 // unpack extracts a tar into the empty directory dir.
@@ -75,6 +76,9 @@ func unpack(ctx context.Context, r io.Reader, dir string, limits Limits, kind ta
 	})
 	if err != nil {
 		return layerNotes{}, err
+	}
+	if kind == volumeTar {
+		return layerNotes{}, p.finish()
 	}
 	if err := p.remove(aufsLinks); err != nil {
 		return layerNotes{}, err
@@ -220,11 +224,13 @@ func (d *droppedXattrs) filter(e *entry) {
 	})
 }
 
+// xattrRecord begins the key of an attribute, as written by GNU tar, bsdtar and container engines.
+const xattrRecord = "SCHILY.xattr."
+
 func tarXattrs(e *entry, h *tar.Header) error {
-	const prefix = "SCHILY.xattr."                         // as written by GNU tar, bsdtar and container engines
 	escaped := strings.NewReplacer("%3D", "=", "%25", "%") // GNU tar, src/xheader.c: xattr_encode_keyword
 	for key, value := range h.PAXRecords {
-		name, ok := strings.CutPrefix(key, prefix)
+		name, ok := strings.CutPrefix(key, xattrRecord)
 		name = escaped.Replace(name)
 		if !ok || hostBound(name) || e.hard {
 			continue

@@ -34,6 +34,9 @@ type whiteouts struct {
 // take records e and returns true if it is a whiteout, which only its name decides. It also returns true for the internal
 // files of AUFS, which are skipped.
 func (w *whiteouts) take(e *entry, kind tarKind) (bool, error) {
+	if kind == volumeTar {
+		return false, nil
+	}
 	refuse := func(reason string) (bool, error) { return false, &RefusedError{Entry: e.path, Reason: reason} }
 	dir, base := path.Dir(e.path), path.Base(e.path)
 	if kind == layerTar && strings.HasPrefix(e.path, aufsPrefix) && e.path != opaqueMark {
