@@ -131,6 +131,9 @@ registries:
   authFile: /etc/drover/registries.json
   # Registries to be spoken to in plain HTTP, or that have a certificate that nobody vouches for.
   insecure: [registry.example.org:5000]
+  # Registries to try first for the images of another one. The origin is asked if they all fail.
+  mirrors:
+    docker.io: [registry.example.org:5000/hub]
 
 # Limits on moving the pods that opt in closer to their peers and clients.
 rebalance:

@@ -84,6 +84,7 @@ func (c *Config) check(doc *document) {
 		k.assert(registryForm.MatchString(host), fmt.Sprintf("registries.insecure[%d]", i), "%q is no host", host)
 	}
 	unique(k, "registries.insecure", c.Registries.Insecure)
+	k.mirrors(c.Registries.Mirrors)
 	k.oneOf("cgroupDriver", c.CgroupDriver, Cgroupfs, Systemd)
 	parent := c.cgroupParent()
 	k.assert(cgroupForm.MatchString(parent) && path.Clean(parent) == parent, "cgroupParent", "%q is not valid", parent)

@@ -244,6 +244,8 @@ type Registries struct {
 	AuthFile string `yaml:"authFile" want:"the absolute path of a file with credentials, as docker login writes it"`
 	// Insecure is a list of registries that may use plain HTTP or an untrusted certificate.
 	Insecure []string `yaml:"insecure" want:"registries, with their ports, such as [registry.example.org:5000]"`
+	// Mirrors is the registries to try first, in order, for the images of a registry. A path is put before the repository's name.
+	Mirrors map[string][]string `yaml:"mirrors" want:"for each registry a list of HOST[:PORT][/PATH], such as {docker.io: [mirror.example.org:5000]}"`
 }
 
 // IsInsecure reports whether a registry may use plain HTTP or an untrusted certificate.

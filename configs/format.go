@@ -97,11 +97,17 @@ func (c Config) Format() []byte {
 	}
 	unless(d.DiskLimit.String(), "diskLimit", c.DiskLimit.String())
 	unless(d.KeepLimit.String(), "keepLimit", c.KeepLimit.String())
-	if r := c.Registries; r.AuthFile != "" || len(r.Insecure) > 0 {
+	if r := c.Registries; r.AuthFile != "" || len(r.Insecure)+len(r.Mirrors) > 0 {
 		b.WriteString("registries:\n")
 		unless("", "  authFile", r.AuthFile)
 		if len(r.Insecure) > 0 {
 			line("  insecure", list(r.Insecure, text))
+		}
+		if len(r.Mirrors) > 0 {
+			b.WriteString("  mirrors:\n")
+		}
+		for _, registry := range slices.Sorted(maps.Keys(r.Mirrors)) {
+			line("    "+text(registry), list(r.Mirrors[registry], text))
 		}
 	}
 	if r := c.Rebalance; r.Sustain != 0 && r != d.Rebalance {

@@ -51,7 +51,7 @@ relayRate: 20mbit
 log: {level: debug, format: json}
 diskLimit: 100GiB
 keepLimit: 1.5GiB
-registries: {authFile: /x/auth.json, insecure: ["registry.example.org:5000", localhost]}
+registries: {authFile: /x/auth.json, insecure: ["registry.example.org:5000", localhost], mirrors: {docker.io: ["[::1]:5000/hub", localhost], "[::1]:5001": [a.example]}}
 metrics: {listen: "[::1]:9464"}
 offline: {noSecrets: true}
 drills: {enabled: true}

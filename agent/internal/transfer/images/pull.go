@@ -2,6 +2,8 @@ package images
 
 import (
 	"context"
+	"fmt"
+	"strings"
 
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/volumes"
@@ -33,7 +35,7 @@ func (f *Fetcher) Pull(ctx context.Context, what string, p PullRequest) (volumes
 }
 
 // credentials returns those of the request, or else of the pod's first pull secret for the registry, or else of this node.
-func (f *Fetcher) credentials(ctx context.Context, p PullRequest) (registry.Credentials, error) {
+func (f *Fetcher) credentials(ctx context.Context, name oci.Name, p PullRequest) (registry.Credentials, error) {
 	if p.Credentials != nil {
 		return *p.Credentials, nil
 	}
@@ -43,24 +45,45 @@ func (f *Fetcher) credentials(ctx context.Context, p PullRequest) (registry.Cred
 			return registry.Credentials{}, err
 		}
 		for _, config := range configs {
-			if found, err := registry.SecretCredentials(p.Name, config); err != nil || found != (registry.Credentials{}) {
+			if found, err := registry.SecretCredentials(name, config); err != nil || found != (registry.Credentials{}) {
 				return found, err
 			}
 		}
 	}
-	return registry.FindCredentials(p.Name, f.registries.AuthFile)
+	return registry.FindCredentials(name, f.registries.AuthFile)
 }
 
+// tryPull asks the mirrors of the image's registry in order, and then the registry.
 func (f *Fetcher) tryPull(ctx context.Context, p PullRequest) (volumes.Image, error) {
+	var failures string
+	for _, mirror := range f.registries.Mirrors[p.Name.Registry] {
+		source, mirrored := p.Name, p
+		source.Registry, source.Repository, _ = strings.Cut(mirror+"/"+p.Name.Repository, "/")
+		mirrored.Credentials, mirrored.Insecure = nil, false // those are meant for the origin
+		image, err := f.pullFrom(ctx, source, mirrored)
+		if err == nil || ctx.Err() != nil {
+			return image, err
+		}
+		f.log.Warn("could not pull an image from a mirror; trying the next source", "image", p.Name.String(), "mirror", mirror, "err", err)
+		failures += "; its mirror failed too: " + err.Error()
+	}
+	image, err := f.pullFrom(ctx, p.Name, p)
+	if err != nil {
+		return image, fmt.Errorf("%w%s", err, failures)
+	}
+	return image, nil
+}
+
+// pullFrom fetches the image that a registry knows as source, and stores it under the request's name.
+func (f *Fetcher) pullFrom(ctx context.Context, source oci.Name, p PullRequest) (volumes.Image, error) {
 	platform, err := oci.ParsePlatform(p.Platform)
 	if err != nil {
 		return volumes.Image{}, err
 	}
-	options := registry.Options{Insecure: p.Insecure || f.registries.IsInsecure(p.Name.Registry)}
-	if options.Credentials, err = f.credentials(ctx, p); err != nil {
+	options := registry.Options{Insecure: p.Insecure || f.registries.IsInsecure(source.Registry)}
+	if options.Credentials, err = f.credentials(ctx, source, p); err != nil {
 		return volumes.Image{}, err
 	}
-	source := p.Name
 	if p.build != nil { // the registry's tag may have moved on
 		source.Tag, source.Digest = "", p.build.Manifest
 	}
@@ -86,6 +109,6 @@ func (f *Fetcher) tryPull(ctx context.Context, p PullRequest) (volumes.Image, er
 	if err != nil || p.unnamed {
 		return volumes.Image{}, err
 	}
-	f.log.Info("pulled an image", "image", added[0].Name, "digest", added[0].Digest, "manifest", added[0].Manifest)
+	f.log.Info("pulled an image", "image", added[0].Name, "digest", added[0].Digest, "manifest", added[0].Manifest, "from", source.Registry)
 	return added[0], nil
 }
