@@ -29,6 +29,7 @@ type Client struct {
 	rebalancing droverv1connect.RebalancingClient
 	volumes     droverv1connect.VolumesClient
 	checkpoints droverv1connect.CheckpointsClient
+	archives    droverv1connect.ArchivesClient
 	copies      droverv1connect.CopiesClient
 	enrolment   droverv1connect.EnrolmentClient
 	backups     droverv1connect.BackupsClient
@@ -87,6 +88,7 @@ func newClient(client *http.Client, url string, t target, options ...connect.Cli
 		rebalancing: droverv1connect.NewRebalancingClient(client, url, options...),
 		volumes:     droverv1connect.NewVolumesClient(client, url, options...),
 		checkpoints: droverv1connect.NewCheckpointsClient(client, url, options...),
+		archives:    droverv1connect.NewArchivesClient(client, url, options...),
 		copies:      droverv1connect.NewCopiesClient(client, url, options...),
 		enrolment:   droverv1connect.NewEnrolmentClient(client, url, options...),
 		backups:     droverv1connect.NewBackupsClient(client, url, append(options, connect.WithReadMaxBytes(maxLastState))...),

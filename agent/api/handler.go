@@ -67,6 +67,9 @@ func NewHandler(backend Backend, config HandlerConfig) http.Handler {
 	mux.Handle(droverv1connect.NewVolumesHandler(volumesHandler{h}, options...))
 	mux.Handle(droverv1connect.NewCheckpointsHandler(checkpointsHandler{h}, options...))
 	mux.Handle(droverv1connect.NewEnrolmentHandler(enrolmentHandler{h}, options...))
+	if archives, ok := backend.(Archives); ok {
+		mux.Handle(droverv1connect.NewArchivesHandler(archivesHandler{archives}, options...))
+	}
 	if meter, ok := backend.(Meter); ok {
 		mux.Handle(droverv1connect.NewUsageHandler(usageHandler{h, meter}, options...))
 	}

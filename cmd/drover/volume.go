@@ -82,6 +82,8 @@ has space. If the volume returns, only the differences are sent.`,
 				})
 			}),
 		},
+		c.volumeExport(),
+		c.volumeImport(),
 		c.volumeRecover(),
 		c.volumeDF(),
 		c.volumeScrub(),

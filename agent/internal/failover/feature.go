@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/drover-mesh/drover/agent/internal/custody"
+	"github.com/drover-mesh/drover/agent/internal/failover/archives"
 	"github.com/drover-mesh/drover/agent/internal/failover/checkpointer"
 	"github.com/drover-mesh/drover/agent/internal/failover/recovery"
 	"github.com/drover-mesh/drover/agent/internal/failover/resume"
@@ -23,6 +24,7 @@ import (
 // Feature holds what later features use.
 type Feature struct {
 	feature.Work
+	Archives     *archives.Service
 	Checkpointer *checkpointer.Checkpointer
 	Standbys     *standby.Manager
 	Resumer      *resume.Resumer
@@ -59,6 +61,10 @@ func New(
 		Node: n, State: m.Quorum, Cache: stores.Cache, Checkpointer: f.Checkpointer, Checkpoints: stores.Checkpoints, Layers: stores.Layers,
 		Peers: carry.ImagePeers, Replicas: keep.Replicas, Log: env.Log,
 	}
+	f.Archives = &archives.Service{
+		Node: n, Driver: env.Driver, Files: carry.Files, Owner: keep.Owner, Peers: m.Peers, Probes: local.Probes, Proposer: m.Proposer, Quota: stores.Quota,
+		Reach: ends.Config.Reach, Log: env.Log,
+	}
 	failovers := &recovery.Failovers{
 		Leader: m.Quorum, Events: env.Events, Readiness: m.Readiness, Measurer: measured.Measurer, Counter: record.Counters.Failovers, Log: env.LogFor("failover"),
 	}
@@ -71,8 +77,9 @@ func New(
 
 	f.AtStart.Run(failovers.Run, func(ctx context.Context) { carry.Pagers.Run(ctx, memoryLost) })
 	if !env.Kubernetes {
+		f.AtStart.First(f.Archives.RemoveDrafts)
 		f.WithState.Run(func(ctx context.Context) { f.Recovery.Run(ctx, m.Reader.CaughtUp(), arriving) })
-		f.CaughtUp.Run(f.Standbys.Run, f.Standbys.RunReplicas,
+		f.CaughtUp.Run(f.Standbys.Run, f.Standbys.RunReplicas, f.Archives.Run,
 			func(ctx context.Context) { f.Recovery.RunStartOver(ctx, arriving) },
 			func(ctx context.Context) { stale.Run(ctx, arriving) })
 	}

@@ -23,6 +23,7 @@ const (
 	NamedVolumes   = "named"       // VOLUME/data, which outlives its pods
 	CacheDir       = "kept"        // UID: files of pods that have left
 	CopiesDir      = "copies"      // NAME: files that no pod uses, and that are never evicted
+	ArchivesDir    = "archives"    // ID: a volume that is being exported or imported
 	ReplicasDir    = "replicas"    // UID: standby data of other nodes' pods
 	CheckpointsDir = "checkpoints" // checkpoints and standbys
 	FailuresDir    = "bereft"      // UID: why a pod has lost its memory; UID.restarted: why that of its checkpoint was not restored

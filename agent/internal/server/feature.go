@@ -128,6 +128,7 @@ func newBackend(env feature.Env, stores storage.Stores, recent *support.Log, all
 		Nodes: nodes, Pods: podAPI, Migrations: migrations, Drainer: all.Placement.Drainer, Scrubber: all.Failover.Scrubber, Meter: all.Measure.Meter,
 		History: all.Telemetry.History, Drills: all.Drills.Service, Objects: all.Workloads.Objects, Networks: all.Workloads.Objects,
 
+		Archives:   all.Failover.Archives,
 		Containers: &control.Containers{Runtime: all.Pods.Runtime, Owner: all.Custody.Owner, Proposer: m.Proposer, Reader: m.Reader},
 		Images:     &control.Images{Node: n, Images: all.Transfer.Images, Layers: stores.Layers, Quorum: m.Quorum},
 		Volumes:    &control.Volumes{Node: n, Cache: stores.Cache, Proposer: m.Proposer, Quota: stores.Quota, Reader: m.Reader},

@@ -42,17 +42,22 @@ func (s Service) RecoverCopy(ctx context.Context, req *droverv1.RecoverCopyReque
 	if err != nil {
 		return nil, err
 	}
+	return &droverv1.RecoverCopyResponse{Node: c.Node}, AwaitInstalled(ctx, s.Proposer, what, c.Name, c.Node)
+}
+
+// AwaitInstalled returns when a node has moved the files of a copy to their volume.
+func AwaitInstalled(ctx context.Context, mesh *cluster.Proposer, what, name, node string) error {
 	ctx, cancel := context.WithTimeout(ctx, recoverWait)
 	defer cancel()
-	for changes := s.Proposer.Watch(ctx); ; {
+	for changes := mesh.Watch(ctx); ; {
 		select {
 		case <-ctx.Done():
-			return nil, api.Errorf(api.Unavailable, what, "%s has not moved the files yet", c.Node).
+			return api.Errorf(api.Unavailable, what, "%s has not moved the files yet", node).
 				WithCure("it continues by itself, and pods wait for the volume; see drover node ls and drover events")
 		case <-changes:
 		}
-		if _, open := s.Proposer.View().Copy(c.Name); !open {
-			return &droverv1.RecoverCopyResponse{Node: c.Node}, nil
+		if _, open := mesh.View().Copy(name); !open {
+			return nil
 		}
 	}
 }

@@ -76,6 +76,7 @@ func commandRules() map[state.Kind]Rule[state.Command] {
 		state.KindFailover:          {},
 		state.KindFailoverUpdate:    {},
 		state.KindDeleteCopy:        {},
+		state.KindImportVolume:      {},
 		state.KindUseCopy:           {},
 		state.KindNameImage:         {},
 		state.KindForgetImage:       {},

@@ -1,6 +1,7 @@
 package authz
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -108,6 +109,10 @@ func Methods() map[string]Method {
 		rpc.VolumesRemoveProcedure:    operator(seesVolume),
 		rpc.VolumesScrubProcedure:     admin(managesNode).nodes(ownSocket),
 
+		rpc.ArchivesExportVolumeProcedure: operator(readsVolume).nodes(ownSocketAndVolume).private(),
+		rpc.ArchivesImportVolumeProcedure: operator(importsVolume),
+		rpc.ArchivesUnpackVolumeProcedure: {Effect: Change},
+
 		rpc.CopiesListCopiesProcedure:  viewer(filtered).nodes(everyNode),
 		rpc.CopiesRecoverCopyProcedure: operator(recoversCopy),
 		rpc.CopiesRemoveCopyProcedure:  operator(managesCopy),
@@ -168,6 +173,10 @@ func holdsVolume(v state.View, node string, c Call) error {
 		return fmt.Errorf("%s is a plain node, and does not hold the volume", node)
 	}
 	return nil
+}
+
+func ownSocketAndVolume(v state.View, node string, c Call) error {
+	return cmp.Or(ownSocket(v, node, c), holdsVolume(v, node, c))
 }
 
 // restoresPod lets a node stop the pod that a server has asked it to restore.

@@ -124,6 +124,14 @@ func managesCopy(s scope) error { return s.savedCopy(s.call.field("name")) }
 
 func recoversCopy(s scope) error { return cmp.Or(managesCopy(s), s.volume(s.call.field("volume"))) }
 
+// readsVolume needs the right to all sites for a volume that is missing: the handler may find it in a newer view.
+func readsVolume(s scope) error {
+	volume, _ := s.view.Volume(s.call.field("name"))
+	return cmp.Or(seesVolume(s), s.place(volume.Node))
+}
+
+func importsVolume(s scope) error { return cmp.Or(seesVolume(s), s.place(s.call.node())) }
+
 func (s scope) volume(name string) error {
 	if err := s.namespace(namespaceIn(name)); err != nil {
 		return err

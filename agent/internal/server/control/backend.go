@@ -24,6 +24,7 @@ type Backend struct {
 	*Volumes
 	*drain.Drainer
 	*scrub.Scrubber
+	api.Archives
 	api.History
 	api.Drills
 	api.Objects
@@ -34,6 +35,7 @@ type Backend struct {
 
 // [api.NewHandler] would leave out a service whose methods are incomplete.
 var _ interface {
+	api.Archives
 	api.Backend
 	api.Drills
 	api.History
