@@ -30,7 +30,7 @@ type drillFlags struct {
 	dryRun      bool
 	junit, html string
 	lab         bool
-	manifest    string
+	manifests   manifestFlags
 	images      map[string]string
 }
 
@@ -56,6 +56,7 @@ Exit codes:
   130  interrupted`,
 		Example: `  drover drill run link-cut --lab
   drover drill run target-crash --lab --manifest web.yaml
+  drover drill run moves --lab --manifest shop/ --pod sts/db
   drover drill run link-cut --pod web --dry-run
   drover drill run link-cut --pod web
   drover drill run my-drill.yaml --seed 7 --junit drill.xml --html drill.html`,
@@ -76,10 +77,12 @@ Exit codes:
 				flags.seed = rand.Uint64N(1_000_000) // short enough to type
 			}
 			switch {
-			case flags.manifest != "" && !flags.lab:
+			case len(flags.manifests.paths) > 0 && !flags.lab:
 				return usageError{err: errors.New("--manifest needs --lab"), hint: "on a live mesh, name a running pod with --pod"}
-			case len(flags.images) > 0 && flags.manifest == "":
+			case len(flags.images) > 0 && len(flags.manifests.paths) == 0:
 				return usageError{err: errors.New("--image needs --manifest")}
+			case flags.manifests.recursive && len(flags.manifests.paths) == 0:
+				return usageError{err: errors.New("--recursive needs --manifest")}
 			case flags.lab:
 				return c.runLabDrill(cmd.Context(), s, flags)
 			}
@@ -88,9 +91,10 @@ Exit codes:
 			return c.runDrill(cmd.Context(), c.liveMesh(client), s, flags)
 		},
 	}
-	cmd.Flags().StringVar(&flags.pod, "pod", "", "`name` of the pod to test, instead of the scenario's")
+	cmd.Flags().StringVar(&flags.pod, "pod", "", "`name` of the pod to test, instead of the scenario's; with --manifest also KIND/NAME")
 	cmd.Flags().BoolVar(&flags.lab, "lab", false, "run in a throw-away mesh on this machine; needs root")
-	cmd.Flags().StringVar(&flags.manifest, "manifest", "", "`file` with the pod to test in the lab (default: a Redis)")
+	cmd.Flags().StringArrayVar(&flags.manifests.paths, "manifest", nil, "`file` or directory to apply in the lab; can be repeated (default: a Redis)")
+	cmd.Flags().BoolVarP(&flags.manifests.recursive, "recursive", "R", false, "also read the subdirectories of --manifest")
 	cmd.Flags().StringToStringVar(&flags.images, "image", nil, "take an image of the manifest from an archive instead of its registry, as `NAME=FILE`")
 	cmd.Flags().Uint64Var(&flags.seed, "seed", 0, "`number` that picks targets and points, to repeat a run (default random)")
 	cmd.Flags().BoolVar(&flags.dryRun, "dry-run", false, "show what the drill would hit, and change nothing")

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/signal"
 	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/drover-mesh/drover/agent/api"
@@ -26,7 +27,7 @@ func (c *cli) runLabDrill(ctx context.Context, s scenario.Scenario, flags drillF
 		}
 	}()
 	progress := func(line string) { fmt.Fprintln(c.err, "lab:", ui.Printable(line, ' ')) }
-	subject, err := c.labSubject(ctx, s, flags, progress)
+	subject, err := c.chooseSubject(ctx, s, flags, progress)
 	if err != nil {
 		return err
 	}
@@ -41,19 +42,20 @@ func (c *cli) runLabDrill(ctx context.Context, s scenario.Scenario, flags drillF
 			progress(fmt.Sprintf("could not remove it: %v; run drover lab down --name %s", err, mesh.Name()))
 		}
 	}()
-	if err := mesh.LoadImages(ctx, subject, progress); err != nil {
+	if err := mesh.LoadImages(ctx, subject.images, progress); err != nil {
 		return err
 	}
-	pod, err := mesh.Run(ctx, subject, mesh.Sites()[1].Name) // the client enters the mesh at the first site
+	pod, err := subject.start(ctx, mesh)
 	if err != nil {
-		return labError(err)
-	}
-	if err := mesh.RunCompanions(ctx, subject, pod.Node, s); err != nil {
-		return labError(err)
+		e := api.AsError(err)
+		e.Code, e.What = api.FailedPrecondition, strings.TrimSuffix("starting the lab: "+e.What, ": ")
+		return e
 	}
 	place := mesh.Place()
 	s.Pod = pod.Name
-	if flags.manifest == "" {
+	if len(flags.manifests.paths) > 0 {
+		flags.pod = pod.Name
+	} else {
 		place.Check = drilllab.NoLostWrites
 		if len(s.Checks.Probes) == 0 {
 			s.Checks.Probes = []scenario.Probe{drilllab.RedisProbe()}
@@ -73,33 +75,47 @@ func labFor(s scenario.Scenario) drilllab.Options {
 	return o
 }
 
-// labSubject returns the pod to test, if this host can run it in a lab.
-func (c *cli) labSubject(ctx context.Context, s scenario.Scenario, flags drillFlags, progress func(string)) (subject drilllab.Subject, err error) {
-	if flags.manifest != "" {
-		manifest, err := c.readManifest(ctx, nil, flags.manifest)
+// A labSubject is what a lab runs for a drill.
+type labSubject struct {
+	images drilllab.Subject
+	start  func(context.Context, *drilllab.Mesh) (tested api.Pod, err error)
+}
+
+func lonePod(subject drilllab.Subject, s scenario.Scenario) labSubject {
+	return labSubject{subject, func(ctx context.Context, mesh *drilllab.Mesh) (api.Pod, error) {
+		pod, err := mesh.Run(ctx, subject, drilllab.SubjectSite())
+		if err != nil {
+			return pod, err
+		}
+		return pod, mesh.RunCompanions(ctx, subject, pod.Node, s)
+	}}
+}
+
+// chooseSubject returns what to test, if this host can run it in a lab.
+func (c *cli) chooseSubject(ctx context.Context, s scenario.Scenario, flags drillFlags, progress func(string)) (labSubject, error) {
+	if len(flags.manifests.paths) > 0 {
+		subject, err := c.userSubject(s, flags)
 		if err != nil {
 			return subject, err
-		}
-		if subject, err = drilllab.NewSubject(manifest, flags.images); err != nil {
-			return subject, inputError("reading "+flags.manifest, err)
 		}
 		return subject, checkLabHost(ctx)
 	}
 	if err := checkLabHost(ctx, "mmdebstrap"); err != nil {
-		return subject, err
+		return labSubject{}, err
 	}
-	if subject, err = drilllab.Redis(ctx, progress); err != nil {
-		return subject, labError(err)
+	redis, err := drilllab.Redis(ctx, progress)
+	if err != nil {
+		return labSubject{}, labError(err)
 	}
 	if s.NeedsFailover {
-		subject = subject.WithFailover()
+		redis = redis.WithFailover()
 	}
 	for step := range s.Unrolled() {
 		if step.Evacuate != nil {
-			return subject.WithEvacuation(), nil
+			return lonePod(redis.WithEvacuation(), s), nil
 		}
 	}
-	return subject, nil
+	return lonePod(redis, s), nil
 }
 
 func checkLabHost(ctx context.Context, programs ...string) error {

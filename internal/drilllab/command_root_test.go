@@ -108,6 +108,33 @@ spec:
     - {name: cache, image: %q, imagePullPolicy: Always, command: [redis-server, --protected-mode, "no"], ports: [{containerPort: 6379}]}
 `
 
+const usersSecret = `{apiVersion: v1, kind: Secret, metadata: {name: settings, namespace: shop}, stringData: {PROTECTED: "no"}}`
+
+const usersApp = `
+{apiVersion: v1, kind: Service, metadata: {name: db, namespace: shop}, spec: {clusterIP: None, selector: {app: db}}}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: db, namespace: shop}
+spec:
+  serviceName: db
+  selector: {matchLabels: {app: db}}
+  volumeClaimTemplates: [{metadata: {name: data}, spec: {accessModes: [ReadWriteOnce]}}]
+  template:
+    metadata: {labels: {app: db}}
+    spec:
+      nodeSelector: {disk: not-in-the-lab}
+      containers:
+        - name: db
+          image: redis:7
+          command: [redis-server, --protected-mode, $(PROTECTED)]
+          envFrom: [{secretRef: {name: settings}}]
+          ports: [{containerPort: 6379}]
+          volumeMounts: [{name: data, mountPath: /data}]
+---
+{apiVersion: v1, kind: Pod, metadata: {name: cache, namespace: shop}, spec: {containers: [{name: cache, image: "redis:7", command: [redis-server]}]}}
+`
+
 const labFaults = `
 name: lab-faults
 steps:
@@ -148,6 +175,16 @@ func TestDrillsFromTheLoneBinary(t *testing.T) {
 		r := d.drill(t, 0, labFaults, "-", "--manifest", "pod.yaml")
 		require.Equal(t, "cache", r.Pod)
 		require.Len(t, r.Faults, 4)
+	})
+	t.Run("the user's application", func(t *testing.T) {
+		require.NoError(t, os.Mkdir(d.path("app"), 0o700))
+		require.NoError(t, os.WriteFile(d.path("app/shop.yaml"), []byte(usersApp), 0o600))
+		require.NoError(t, os.WriteFile(d.path("secret.yaml"), []byte(usersSecret), 0o600))
+		redis, err := workload.Image(t.Context(), func(string) {}, "redis-server")
+		require.NoError(t, err)
+		r := d.drill(t, 0, "{name: all, steps: [{move: {with: drill=group}}]}", "-",
+			"--manifest", "app", "--manifest", "secret.yaml", "--image", "redis:7="+redis, "--pod", "sts/db")
+		require.Equal(t, "db-0.shop", r.Pod)
 	})
 	t.Run("no lab stays", func(t *testing.T) {
 		killed, interrupted := d.signal(t, os.Kill), d.signal(t, os.Interrupt)

@@ -1,6 +1,7 @@
 package drilllab
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -28,20 +29,17 @@ func NewSubject(manifest []byte, archives map[string]string) (Subject, error) {
 	if err != nil {
 		return Subject{}, err
 	}
-	for _, name := range slices.Sorted(maps.Keys(archives)) {
-		if !slices.ContainsFunc(m.Containers(), func(c pod.Wanted) bool { return c.Image == name }) {
-			return Subject{}, fmt.Errorf("no container has the image %q: write its name as the manifest does", name)
-		}
-		if _, err := os.Stat(archives[name]); err != nil {
-			return Subject{}, err
-		}
-	}
 	s := Subject{images: map[string]image{}}
 	encoded, err := json.Marshal(m)
 	if err == nil {
 		err = json.Unmarshal(encoded, &s.pod)
 	}
-	spec := &s.pod.Spec
+	s.adapt(&s.pod.Spec, archives)
+	return s, cmp.Or(err, s.checkArchives(archives))
+}
+
+// adapt lets a pod run anywhere in a lab, and adds its images to the subject's.
+func (s Subject) adapt(spec *corev1.PodSpec, archives map[string]string) {
 	spec.NodeName, spec.NodeSelector, spec.Affinity, spec.TopologySpreadConstraints, spec.ImagePullSecrets = "", nil, nil, nil, nil
 	for _, containers := range [][]corev1.Container{spec.InitContainers, spec.Containers} {
 		for i, c := range containers {
@@ -50,7 +48,18 @@ func NewSubject(manifest []byte, archives map[string]string) (Subject, error) {
 			containers[i].Image, containers[i].ImagePullPolicy = source.labName(), corev1.PullNever
 		}
 	}
-	return s, err
+}
+
+func (s Subject) checkArchives(archives map[string]string) error {
+	for _, name := range slices.Sorted(maps.Keys(archives)) {
+		if _, used := s.images[image{reference: name}.labName()]; !used {
+			return fmt.Errorf("no container has the image %q: write its name as the manifest does", name)
+		}
+		if _, err := os.Stat(archives[name]); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // WithFailover returns the subject with a failover policy in place of its annotations.
