@@ -95,7 +95,9 @@ func ReadTar(ctx context.Context, r io.Reader, dir string, space func() error) e
 	limits := Limits{Bytes: maxArchive}.withDefaults()
 	content := &unpacked{r: plain, packed: in, limits: limits}
 	if _, err = unpack(ctx, endless{content}, dir, limits, volumeTar); err == nil {
-		_, err = io.Copy(padding{}, content) // also verifies the compression's checksum
+		if _, err = io.Copy(padding{}, content); err != nil { // this also verifies the compression's checksum
+			err = corrupt(err)
+		}
 	}
 	return in.because(explainFull(err, dir))
 }

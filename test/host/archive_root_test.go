@@ -103,7 +103,7 @@ func TestExportOfAVolumeThatTwoPodsWrite(t *testing.T) {
 	requireOn("ams")
 
 	err := m.duringExport(ctx, t, "ams", "export.copied", "db", func() { m.do(t, "ams", "migrate", "a", "--to", "fra") })
-	require.ErrorContains(t, err, "it has been moved")
+	require.ErrorContains(t, err, "is moving")
 	requireOn("fra")
 	require.Contains(t, m.inSite(t, "fra", "findmnt -no SOURCE /var/lib/drover/named/db/data"), "loop")
 	export("fra", func() {})
@@ -134,7 +134,7 @@ func TestAnExportLeavesAFencedPodFrozen(t *testing.T) {
 
 // nyc is the only server, and the user is on a host outside the mesh.
 func TestAUserImportsAndExportsAVolume(t *testing.T) {
-	m, ctx, dir := ownLab(t, lab.Options{Name: archiveName, Strict: true, Hosts: map[string]lab.Host{"fra": {Disk: 256 << 20}}}), t.Context(), t.TempDir()
+	m, ctx, dir := ownLab(t, lab.Options{Name: archiveName, Strict: true, Hosts: map[string]lab.Host{"ams": {Disk: 1 << 30}, "fra": {Disk: 256 << 20}}}), t.Context(), t.TempDir()
 	m.inSite(t, "nyc", executable+" user create shop --role operator --namespace shop -f "+dir+"/shop")
 	user := func(script string) string {
 		return m.inSite(t, lab.ClientSite, fmt.Sprintf("cd %s; drover() { %s --context ./shop \"$@\"; }; exec 2>&1; %s", dir, executable, script))
@@ -156,6 +156,10 @@ func TestAUserImportsAndExportsAVolume(t *testing.T) {
 	assert.Contains(t, user("! drover volume export none.shop out.tar; tar -xOf out.tar log; ls *.part || true"), "paid\nsent\nls: ")
 	assert.Regexp(t, `"for":"user:shop".*"action":"Archives/ExportVolume","object":"name data.shop","result":"ok"`, m.inSite(t, "ams", "cat /var/lib/drover/audit/*.jsonl"))
 	assert.Regexp(t, `"who":"user:shop".*"action":"Archives/ImportVolume","object":"name data.shop, node ams","result":"ok"`, m.inSite(t, "nyc", "cat /var/lib/drover/audit/*.jsonl"))
+
+	m.inSite(t, "ams", "cd /var/lib/drover; fallocate -l $(($(df -B1 --output=avail . | tail -n 1) - (60<<20))) ballast")
+	assert.Contains(t, user("! drover volume export data.shop out.tar"), "stop the pods that write it")
+	assert.Equal(t, "paid\nsent", user("drover pod stop data.shop >/dev/null; drover volume export data.shop - | tar -xO log"))
 
 	// None of these leaves a volume, or files.
 	assert.Contains(t, user("head -c 100K out.tar | (! drover volume import cut.shop - --node fra)"), "cut short")

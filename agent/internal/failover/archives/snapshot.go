@@ -61,18 +61,18 @@ func (x *export) snapshot(ctx context.Context, dir, draft string) (err error) {
 
 // lastRound freezes the writers and copies the rest. The caller thaws them.
 func (x *export) lastRound(ctx context.Context, mirror *filesync.Mirror) error {
-	ctx, cancel := context.WithTimeout(ctx, maxPause)
+	limited, cancel := context.WithTimeout(ctx, maxPause)
 	defer cancel()
 	x.result.Taken = time.Now()
 	for _, p := range x.writers {
-		if err := x.Driver.Freeze(ctx, p.UID); err != nil && !errors.Is(err, driver.ErrNotFound) {
+		if err := x.Driver.Freeze(limited, p.UID); err != nil && !errors.Is(err, driver.ErrNotFound) {
 			return err
 		}
 		x.result.Pods = append(x.result.Pods, p.Name)
 	}
 	x.Reach(ctx, "export.frozen")
-	err := mirror.Round(ctx, func() error { return x.checkDisk(x.Node.StateDir, 0) }) // the disk limit may need a slow scan
-	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+	err := mirror.Round(limited, func() error { return x.checkDisk(x.Node.StateDir, 0) }) // the disk limit may need a slow scan
+	if err != nil && errors.Is(limited.Err(), context.DeadlineExceeded) {
 		return api.Errorf(api.FailedPrecondition, x.what, "its last changes could not be copied in a pause of %s", maxPause).WithCure("try at a quieter time, or " + stopFirst)
 	}
 	return cmp.Or(err, x.check())
