@@ -42,7 +42,7 @@ var importRules = []importRule{
 	{dir: "internal/backup", module: []string{"agent/api", "configs", "durable", "state", "transport$"}, thirdParty: anything},
 	{dir: "internal/support", module: []string{"agent/api", "agent/criu$", "configs", "state$", "volumes/registry"}, thirdParty: anything},
 	{dir: "internal/kube", module: []string{"agent/api", "agent/doctor", "configs", "durable", "state$", "transport$"}, thirdParty: anything},
-	{dir: "internal/drilllab", module: []string{"agent/api", "agent/pod", "internal/drill", "state$", "test/lab", "test/wan", "test/workload", "volumes/"}, thirdParty: anything},
+	{dir: "internal/drilllab", module: []string{"agent/api", "agent/pod", "internal/drill", "internal/manifest$", "state$", "test/lab", "test/wan", "test/workload", "volumes/"}, thirdParty: anything},
 	{dir: "internal/drill", module: []string{"agent/api", "agent/drill", "internal/yamlfile", "state$"}, thirdParty: anything},
 	{dir: "durable"},
 	{dir: "state/internal/score"},
