@@ -105,7 +105,7 @@ func TestExportOfAVolumeThatTwoPodsWrite(t *testing.T) {
 	err := m.duringExport(ctx, t, "ams", "export.copied", "db", func() { m.do(t, "ams", "migrate", "a", "--to", "fra") })
 	require.ErrorContains(t, err, "is moving")
 	requireOn("fra")
-	require.Contains(t, m.inSite(t, "fra", "findmnt -no SOURCE /var/lib/drover/named/db/data"), "loop")
+	require.Contains(t, m.inSite(t, "fra", "findmnt -no SOURCE -T /var/lib/drover/named/db/data"), "loop")
 	export("fra", func() {})
 }
 
