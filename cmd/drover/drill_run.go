@@ -83,18 +83,29 @@ Exit codes:
 				return usageError{err: errors.New("--image needs --manifest")}
 			case flags.manifests.recursive && len(flags.manifests.paths) == 0:
 				return usageError{err: errors.New("--recursive needs --manifest")}
+			case c.selector != "" && (flags.lab || flags.pod != ""):
+				return usageError{err: errors.New("--selector excludes --pod and --lab")}
 			case flags.lab:
 				return c.runLabDrill(cmd.Context(), s, flags)
 			}
 			client := c.client()
 			defer client.Close()
+			if flags.pod != "" || c.selector != "" {
+				if flags.pod, err = c.onePod(cmd.Context(), client, flags.pod, true); err != nil {
+					return err
+				}
+			} else if s.Pod != "" {
+				flags.pod = c.podName(s.Pod)
+			}
 			return c.runDrill(cmd.Context(), c.liveMesh(client), s, flags)
 		},
 	}
-	cmd.Flags().StringVar(&flags.pod, "pod", "", "`name` of the pod to test, instead of the scenario's; with --manifest also KIND/NAME")
+	cmd.Flags().StringVar(&flags.pod, "pod", "", "`name` of the pod to test, instead of the scenario's; or its workload, as KIND/NAME")
+	c.addSelection(cmd)
 	cmd.Flags().BoolVar(&flags.lab, "lab", false, "run in a throw-away mesh on this machine; needs root")
 	cmd.Flags().StringArrayVar(&flags.manifests.paths, "manifest", nil, "`file` or directory to apply in the lab; can be repeated (default: a Redis)")
 	cmd.Flags().BoolVarP(&flags.manifests.recursive, "recursive", "R", false, "also read the subdirectories of --manifest")
+	cmd.Flags().BoolVar(&flags.manifests.skip, "skip-unsupported", false, "leave out the objects of --manifest whose kinds drover does not support")
 	cmd.Flags().StringToStringVar(&flags.images, "image", nil, "take an image of the manifest from an archive instead of its registry, as `NAME=FILE`")
 	cmd.Flags().Uint64Var(&flags.seed, "seed", 0, "`number` that picks targets and points, to repeat a run (default random)")
 	cmd.Flags().BoolVar(&flags.dryRun, "dry-run", false, "show what the drill would hit, and change nothing")

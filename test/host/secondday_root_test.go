@@ -86,7 +86,7 @@ type operator struct {
 }
 
 func newOperator(t *testing.T, name string) operator {
-	o := operator{ownLab(t, lab.Options{Name: name, Sites: 3}), t, t.TempDir()}
+	o := operator{ownLab(t, lab.Options{Name: name, Sites: 3, Drills: true}), t, t.TempDir()}
 	require.NoError(t, o.load(t.Context(), "ams", "nginx", images["nginx"]))
 	o.write("app.yaml", dayApp)
 	o.does("apply -f app.yaml --wait")
@@ -164,6 +164,7 @@ func TestTheSecondDay(t *testing.T) {
 	assert.Contains(t, o.does("checkpoint create -l app=solo"), "solo was paused")
 	assert.Contains(t, o.fails("logs -l app=web -n shop"), "no pods match in namespace shop")
 	assert.Contains(t, o.fails("logs solo --previous"), "no earlier run")
+	assert.Contains(t, o.does("drill run moves --pod deploy/web --dry-run"), "on pod "+pods[0][len("pod/"):])
 	o.does("migrate pod/crash --to fra")
 	assert.Equal(t, "first run", o.does("logs crash --previous"))
 	o.does("migrate deployment web --to nyc")
