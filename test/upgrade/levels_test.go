@@ -214,3 +214,23 @@ func TestRaftFilesOfLevel12Open(t *testing.T) {
 	assert.JSONEq(t, string(read(t, "testdata/"+level12, "state.json")), snapshot.String(), "a field is lost")
 	assert.Subset(t, roundTripCommands(t, "testdata/"+level12), []state.Kind{state.KindArm, state.KindDisarm})
 }
+
+func TestRaftFilesOfLevel13Open(t *testing.T) {
+	const level13 = "5c55be29"
+	found, err := quorum.Inspect(fixture.Unpack(t, level13, "raft"), slog.New(slog.DiscardHandler))
+	require.NoError(t, err)
+	for _, from := range []string{"snapshot", "log"} {
+		revisions := found.View.Revisions(state.ObjectKey{Kind: state.ObjectDeployment, Namespace: from, Name: "web"})
+		require.Len(t, revisions, 1)
+		assert.EqualValues(t, 7, state.RevisionNumber(revisions[0].Key()))
+		cron, _ := found.View.FindObject(state.ObjectCronJob, from, "backup")
+		assert.EqualValues(t, 1_800_003_600, cron.Status.Started.Unix())
+		assert.Len(t, found.View.ObjectsOwnedBy(cron.Key()), 2)
+		volume, _ := found.View.Volume("data." + from)
+		assert.Equal(t, "ams", volume.Node)
+	}
+	var snapshot bytes.Buffer
+	require.NoError(t, found.View.Snapshot(&snapshot))
+	assert.JSONEq(t, string(read(t, "testdata/"+level13, "state.json")), snapshot.String(), "a field is lost")
+	assert.Subset(t, roundTripCommands(t, "testdata/"+level13), []state.Kind{state.KindChangeObjects, state.KindImportVolume})
+}
