@@ -82,7 +82,7 @@ func TestAnObjectChangesOnlyFromTheGenerationThatWasRead(t *testing.T) {
 func TestOneBadObjectRefusesItsBatch(t *testing.T) {
 	m, good := objectMesh(t, "10.88.0.0/16"), newObject(ObjectPod, "shop", "web")
 	for reason, spoil := range map[string]func(*Object){
-		"is not known":                  func(o *Object) { o.Kind = "CronJob" },
+		"is not known":                  func(o *Object) { o.Kind = "Ingress" },
 		"the namespace is empty":        func(o *Object) { o.Namespace = "" },
 		"must not contain a dot":        func(o *Object) { o.Namespace = "a.b" },
 		`"a\nb" may have`:               func(o *Object) { o.Name = "a\nb" },

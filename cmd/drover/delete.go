@@ -20,7 +20,7 @@ import (
 func (c *cli) addDelete(remove *cobra.Command) {
 	var input manifestFlags
 	var ignoreMissing, all bool
-	removePod := c.podRemove().RunE
+	removePod := c.takingPod(c.podRemove())
 	kinds := slices.DeleteFunc(resource.Kinds(), func(k resource.Kind) bool { return k.Name == resource.Node })
 	c.addKinds(remove, kinds, "Delete %s", func(cmd *cobra.Command) {
 		c.addSelection(printsNames(cmd, ""))
@@ -36,7 +36,7 @@ func (c *cli) addDelete(remove *cobra.Command) {
 		case slices.ContainsFunc(queries, func(q resource.Query) bool { return q.Kind == resource.Node }):
 			return usageError{errors.New("a node can't be deleted along with other things"), "use drover node rm"}
 		case kind == resource.Pod && !ignoreMissing && c.output != namesFormat:
-			return removePod(cmd, []string{c.podName(name)})
+			return removePod(cmd, name)
 		}
 		return c.query(func(ctx context.Context, client *api.Client, _ []string) error {
 			refs, err := c.refsFor(ctx, client, queries, false)

@@ -19,14 +19,14 @@ import (
 
 func (c *cli) addDescribe(describe *cobra.Command) {
 	describe.Example = "  drover describe deployment web -n shop\n  drover describe pods -l app=shop"
-	showPod, showNode := c.podDescribe().RunE, c.nodeDescribe().RunE
+	showPod, showNode := c.takingPod(c.podDescribe()), c.nodeDescribe().RunE
 	c.addKinds(describe, resource.Kinds(), "Show %s in detail", func(cmd *cobra.Command) {
 		c.addNamespaceFilter(cmd)
 		c.addSelectorFlag(cmd)
 	}, func(cmd *cobra.Command, queries []resource.Query) error {
 		switch kind, name := single(queries); kind {
 		case resource.Pod:
-			return showPod(cmd, []string{c.podName(name)})
+			return showPod(cmd, name)
 		case resource.Node:
 			return showNode(cmd, []string{name})
 		}
@@ -39,6 +39,7 @@ func (c *cli) addDescribe(describe *cobra.Command) {
 			if len(all) == 0 && missing == nil {
 				fmt.Fprintln(c.err, "No resources found.")
 			}
+			c.selector = "" // from here on, each is named
 			for i, it := range all {
 				if separator, ok := map[string]string{"table": "\n\n", "wide": "\n\n", "yaml": "---\n"}[c.output]; ok && i > 0 {
 					fmt.Fprint(c.out, separator)
@@ -46,7 +47,7 @@ func (c *cli) addDescribe(describe *cobra.Command) {
 				var err error
 				switch it.ref.GetKind() {
 				case resource.Pod:
-					err = showPod(cmd, []string{it.pod.Name})
+					err = showPod(cmd, it.pod.Name)
 				case resource.Node:
 					err = showNode(cmd, []string{it.node.Name})
 				default:

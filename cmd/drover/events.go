@@ -109,7 +109,7 @@ func (c *cli) eventsCommand() *cobra.Command {
 		Long: `Shows moves and their steps, failovers, container restarts, failed probes, changes of objects, and nodes that come
 and go, oldest first. Any node answers for the whole mesh. Repeats of an event are folded into one line.
 
-The events of a workload or a Service include those of the pods that it has now. -l selects pods by their labels.
+The events of a workload include those of its pods, also of removed ones. -l selects pods by their labels.
 
 Notes on standard error say how far back the history goes, and which nodes' events may be missing.
 

@@ -35,6 +35,7 @@ func (c *cli) narrowEvents(ctx context.Context, client *api.Client, filter *drov
 	if err != nil {
 		return err
 	}
+	filter.WithPods = true
 	for _, q := range queries {
 		for _, name := range q.Names {
 			ref := &droverv1.ObjectRef{Kind: q.Kind, Namespace: c.namespace, Name: name}

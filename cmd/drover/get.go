@@ -24,7 +24,8 @@ type getFlags struct {
 
 func (c *cli) addGet(get *cobra.Command) {
 	get.Long = `Lists pods, nodes and applied objects of all namespaces, or of the one that -n names. Name several kinds with commas.
-"all" stands for pods, Services and workloads.
+"all" stands for pods, Services and workloads. With -o name, -o jsonpath or --no-headers, whose output often goes to
+another command, it lists only the namespace default unless you pass -n or -A.
 
 With -o jsonpath, --sort-by and --field-selector, a pod or a node has Kubernetes' common fields, such as .metadata.name
 and .status.podIP, beside those of its JSON. A list is in .items.`
@@ -33,7 +34,7 @@ and .status.podIP, beside those of its JSON. A list is in .items.`
   drover get pods -w
   drover get pod/redis -o jsonpath={.status.podIP}`
 	var flags getFlags
-	showPod, showNode := c.podGet().RunE, c.nodeDescribe().RunE
+	showPod, showNode := c.takingPod(c.podGet()), c.nodeDescribe().RunE
 	c.addKinds(get, resource.Kinds(), "List %s, or show one", func(cmd *cobra.Command) {
 		c.addNamespaceFilter(printsNames(cmd, ""))
 		c.addSelectorFlag(cmd)
@@ -43,10 +44,10 @@ and .status.podIP, beside those of its JSON. A list is in .items.`
 		cmd.Flags().StringVar(&flags.sortBy, "sort-by", "", "sort by this `field`, such as .metadata.creationTimestamp")
 		cmd.Flags().StringVar(&flags.fieldSelector, "field-selector", "", "only those whose `fields` match, such as spec.nodeName=ams")
 	}, func(cmd *cobra.Command, queries []resource.Query) error {
-		plain := flags == getFlags{} && c.output != namesFormat && !ui.IsJSONPath(c.output)
+		plain := flags == getFlags{} && ui.Whole(c.output)
 		switch kind, name := single(queries); {
 		case plain && kind == resource.Pod:
-			return showPod(cmd, []string{c.podName(name)})
+			return showPod(cmd, name)
 		case plain && kind == resource.Node:
 			return showNode(cmd, []string{name})
 		case flags.watch && len(queries) > 1:
@@ -78,6 +79,9 @@ func (g getter) list(ctx context.Context) ([]listing, error) {
 	// The JSON of a list of pods has no manifests.
 	whole := ui.Whole(g.output) && (len(g.queries) > 1 || g.queries[0].Kind != resource.Pod)
 	s := search{namespace: g.namespace, manifests: whole || ui.IsJSONPath(g.output) || g.showLabels || g.sortBy+g.fieldSelector != ""}
+	if g.feedsCommands() {
+		s.namespace = g.actingNamespace()
+	}
 	lists, err := g.find(ctx, g.client, g.queries, s)
 	for i := range lists {
 		if err := cmp.Or(selectByFields(&lists[i], g.fieldSelector), sortByField(lists[i], g.sortBy)); err != nil {
@@ -87,7 +91,18 @@ func (g getter) list(ctx context.Context) ([]listing, error) {
 	return lists, err
 }
 
+// feedsCommands reports whether the output is of the kind that scripts for kubectl pass on, for example to delete. Those expect one namespace.
+func (g getter) feedsCommands() bool {
+	return g.output == namesFormat || ui.IsJSONPath(g.output) || g.noHeaders
+}
+
 func (g getter) show(lists []listing) error {
+	empty := !slices.ContainsFunc(lists, func(l listing) bool { return len(l.items) > 0 })
+	if kind := lists[0].kind; empty && g.feedsCommands() && g.namespace == "" && !g.allNamespaces && resource.Namespaced(kind) {
+		fmt.Fprintln(g.err, "No resources found in namespace default. This output needs -n or -A for others.")
+	} else if empty && kind == "Namespace" && !g.structured() {
+		defer fmt.Fprintln(g.err, "A namespace needs no object, and only applied ones are listed. drover get all shows those in use.")
+	}
 	switch first := lists[0]; {
 	case g.output == namesFormat:
 		for _, l := range lists {
@@ -103,7 +118,7 @@ func (g getter) show(lists []listing) error {
 	case len(lists) == 1 && first.kind == resource.Node && ui.Whole(g.output):
 		return ui.Encode(g.out, g.output, map[string]any{"nodes": first.nodes()})
 	}
-	items := []any{}
+	items := []map[string]any{}
 	for _, l := range lists {
 		if l.kind == "Secret" && ui.IsJSONPath(g.output) && strings.Contains(g.output, "data") {
 			g.warnf("the values of Secrets are masked; read one in a pod that uses it, with drover exec")
@@ -120,7 +135,7 @@ func (g getter) show(lists []listing) error {
 	return ui.Encode(g.out, g.output, list)
 }
 
-func (g getter) encodable(it item) any {
+func (g getter) encodable(it item) map[string]any {
 	if ui.IsJSONPath(g.output) {
 		return it.allFields()
 	}
@@ -157,7 +172,7 @@ func (g getter) tables(lists []listing) error {
 			defer g.warnOfWaitingPods(l.pods())
 		}
 	}
-	if !printed {
+	if !printed && !g.noHeaders {
 		fmt.Fprintln(g.err, "No resources found.")
 	}
 	return nil

@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -16,13 +17,12 @@ func (c *cli) addNamespaceFlag(cmd *cobra.Command) {
 	}
 }
 
-// addNamespaceFilter adds -n to a command that lists all namespaces by default. -A is accepted for those used to kubectl.
+// addNamespaceFilter adds -n to a command that lists all namespaces by default.
 func (c *cli) addNamespaceFilter(cmd *cobra.Command) {
 	if cmd.Flags().Lookup("namespace") == nil {
 		cmd.Flags().StringVarP(&c.namespace, "namespace", "n", "", "only this `namespace`")
 	}
-	cmd.Flags().BoolP("all-namespaces", "A", false, "show all namespaces, which is the default")
-	cmd.Flag("all-namespaces").Hidden = true
+	cmd.Flags().BoolVarP(&c.allNamespaces, "all-namespaces", "A", false, "all namespaces, which is the default of a table")
 }
 
 // addSelection adds -n, -A and -l to a command that acts on what it selects; see [cli.actingNamespace].
@@ -50,6 +50,20 @@ func (c *cli) podName(name string) string {
 		return name
 	}
 	return state.QualifiedName(c.namespace, name)
+}
+
+// leavesNamespace reports whether a name could be that of a pod outside the namespace of -n. Only default adds no suffix to prevent that.
+func (c *cli) leavesNamespace(name string) bool {
+	return c.namespace == state.DefaultNamespace && strings.Contains(name, ".")
+}
+
+// podInNamespace returns the pod that a user names.
+func (c *cli) podInNamespace(ctx context.Context, client *api.Client, name string) (api.Pod, error) {
+	p, err := client.GetPod(ctx, c.podName(name))
+	if err == nil && c.leavesNamespace(name) && !inNamespace(p, c.namespace) {
+		err = api.Errorf(api.NotFound, "", "pod %s is in namespace %s, not in %s", name, p.Namespace, c.namespace)
+	}
+	return p, err
 }
 
 // inNamespace reports whether a pod is in a namespace. "" matches every pod.

@@ -97,7 +97,7 @@ func (c *cli) printLogs(ctx context.Context, client *api.Client, sources []logSo
 	}
 	var output sync.Mutex
 	var reading sync.WaitGroup
-	var failures []error
+	var failures, withoutRun []error
 	for _, source := range sources {
 		reading.Go(func() {
 			lines, o := &logLines{cli: c, mu: &output}, o
@@ -110,7 +110,9 @@ func (c *cli) printLogs(ctx context.Context, client *api.Client, sources []logSo
 			}
 			output.Lock()
 			defer output.Unlock()
-			if failures = append(failures, err); len(sources) > 1 && ctx.Err() == nil {
+			if o.Previous && isNotFound(err) { // most pods of a workload have not restarted
+				withoutRun = append(withoutRun, err)
+			} else if failures = append(failures, err); len(sources) > 1 && ctx.Err() == nil {
 				c.warnf("%s: %v", source.pod, err)
 			}
 		})
@@ -118,7 +120,10 @@ func (c *cli) printLogs(ctx context.Context, client *api.Client, sources []logSo
 			reading.Wait()
 		}
 	}
-	if reading.Wait(); len(sources) == 1 || len(failures) == 0 {
+	if reading.Wait(); len(withoutRun) == len(sources) {
+		return withoutRun[0]
+	}
+	if len(sources) == 1 || len(failures) == 0 {
 		return cmp.Or(failures...)
 	}
 	return api.Errorf(api.AsError(failures[0]).Code, "", "%d of %d logs could not be read", len(failures), len(sources))

@@ -51,8 +51,13 @@ func (c *cli) qualifyFirstArgument(cmd *cobra.Command) {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch args = onePerPod(cmd, args); {
 		case len(args) == 0:
-		case first != "POD" || c.selector == "" && !strings.Contains(args[0], "/"):
-			args[0] = c.podName(strings.TrimPrefix(args[0], strings.ToLower(first)+"/"))
+		case first != "POD":
+			if kind, name, ok := strings.Cut(args[0], "/"); ok && (kind == "volume" || slices.Contains([]string{resource.Pod, "PersistentVolumeClaim"}, resource.KindOf(kind))) {
+				args[0] = name
+			}
+			args[0] = c.podName(args[0])
+		case c.selector == "" && !strings.Contains(args[0], "/") && !c.leavesNamespace(args[0]):
+			args[0] = c.podName(args[0])
 		default:
 			err := c.query(func(ctx context.Context, client *api.Client, _ []string) (err error) {
 				args[0], err = c.onePod(ctx, client, args[0], cmd.Annotations[podsKey] == anyPod)
@@ -64,6 +69,12 @@ func (c *cli) qualifyFirstArgument(cmd *cobra.Command) {
 		}
 		return run(cmd, args)
 	}
+}
+
+// takingPod returns a function that runs a command of the group pod for a name that a user has given.
+func (c *cli) takingPod(command *cobra.Command) func(cmd *cobra.Command, name string) error {
+	c.qualifyFirstArgument(command)
+	return func(cmd *cobra.Command, name string) error { return command.RunE(cmd, []string{name}) }
 }
 
 // podsNamed returns the mesh names of the pods that args or -l stand for. An argument is a pod, or a workload or Service as KIND/NAME.
@@ -85,9 +96,12 @@ func (c *cli) podsNamed(ctx context.Context, client *api.Client, args []string) 
 	for _, ref := range refs {
 		more := []string{c.podName(ref.GetName())}
 		if ref.GetKind() != resource.Pod {
-			if more, err = podNames(ctx, client, &droverv1.FindPodsRequest{Object: ref}); err != nil {
-				return nil, err
-			}
+			more, err = podNames(ctx, client, &droverv1.FindPodsRequest{Object: ref})
+		} else if c.leavesNamespace(ref.GetName()) {
+			_, err = c.podInNamespace(ctx, client, ref.GetName())
+		}
+		if err != nil {
+			return nil, err
 		}
 		if more == nil {
 			return nil, api.Errorf(api.NotFound, "", "%s has no pods", objectName(ref)).WithCure("see drover describe " + objectName(ref))

@@ -53,6 +53,8 @@ func insteadOfFlag(cmd *cobra.Command, flag string) string {
 		{"get", "subresource", "-o yaml includes the status"},
 		{"get events", "sort-by", "events are always sorted by their time"},
 		{"delete", "now force grace-period", "a pod always gets its grace period; first run drover pod stop --grace 0"},
+		{"delete", "dry-run", "drover get with the same arguments and -o name shows what it would delete"},
+		{"migrate", "A all-namespaces", "a group has the pods of one namespace: name it with -n"},
 		{"scale", "current-replicas", "there are no preconditions: check with drover get"},
 		{"scale", "f filename", "name the workload as KIND/NAME"},
 		{"apply", "k kustomize", "pipe the output of kustomize build to drover apply -f -"},

@@ -2,9 +2,11 @@ package manifest
 
 import (
 	"math"
+	"time"
 
 	batchv1 "k8s.io/api/batch/v1"
 
+	"github.com/drover-mesh/drover/internal/manifest/schema"
 	"github.com/drover-mesh/drover/internal/schedule"
 )
 
@@ -18,8 +20,10 @@ func (v *validator) cronJob(c *batchv1.CronJob) {
 	}
 	if _, err := schedule.Parse(spec.Schedule, nil); err != nil {
 		v.failf("spec.schedule", "%v", err)
-	} else if _, err := schedule.Parse(spec.Schedule, spec.TimeZone); err != nil {
+	} else if times, err := schedule.Parse(spec.Schedule, spec.TimeZone); err != nil {
 		v.failf("spec.timeZone", "%v", err)
+	} else if times.Next(time.Unix(0, 0)).IsZero() { // Kubernetes accepts it too, for Jobs that only run by hand
+		v.notices = append(v.notices, schema.Notice{Name: "CronJob " + c.Name, Outcome: "never runs", Why: "its schedule names a day that does not exist"})
 	}
 	oneOf(v, "spec.concurrencyPolicy", spec.ConcurrencyPolicy, "Allow", "Forbid", "Replace")
 	within(v, "spec.startingDeadlineSeconds", spec.StartingDeadlineSeconds, math.MaxInt32)

@@ -25,6 +25,9 @@ func TestCronJobIsChecked(t *testing.T) {
 	require.NoError(t, err)
 	level, _ := set.Objects[0].Requires()
 	assert.Equal(t, state.LevelOperations, level)
+	set, err = Parse([]File{{Name: "in", Data: []byte(strings.Replace(nightly, "* * *", "30 2 *", 1))}}, "")
+	require.NoError(t, err)
+	assert.Equal(t, []string{"never runs: CronJob nightly (its schedule names a day that does not exist)"}, set.Notices)
 	for edit, want := range map[[2]string]string{
 		{"30 2", "30 25"}:                    "in:5: spec.schedule: end of range (25)",
 		{"Amsterdam", "Amsterdm"}:            "in:6: spec.timeZone",

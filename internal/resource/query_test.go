@@ -50,6 +50,15 @@ func TestSelectsEvent(t *testing.T) {
 	}
 }
 
+func TestEventsOfAWorkloadsRemovedPods(t *testing.T) {
+	f := &droverv1.HistoryFilter{Objects: []string{"deployment/web.shop", "statefulset/db", "cronjob/sum"}, WithPods: true}
+	for pod, want := range map[string]bool{
+		"web-3fa1-0.shop": true, "web-3fa1-0": false, "web-api-3fa1-0.shop": false, "db-2": true, "db-2.shop": false, "sum-29000000-3fa1-0-0": true,
+	} {
+		assert.Equal(t, want, SelectsEvent(f, &droverv1.Event{Kind: "pod", Name: pod}), pod)
+	}
+}
+
 func FuzzParse(f *testing.F) {
 	f.Add("deploy,all")
 	f.Add("pod/a svc/b")

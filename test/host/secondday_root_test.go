@@ -156,6 +156,13 @@ func TestTheSecondDay(t *testing.T) {
 	assert.Equal(t, "ams Running", o.does("get pod solo -o jsonpath='{.spec.nodeName} {.status.phase}'"))
 	assert.Equal(t, "pod/crash", o.does("get pods --sort-by '.status.containerStatuses[0].restartCount' -o name | tail -1"))
 	assert.Equal(t, "No resources found.", o.does("get all -n shop"))
+	o.write("twin.yaml", "{apiVersion: v1, kind: Pod, metadata: {name: twin, namespace: shop, labels: {app: twin}}, spec: {nodeName: nowhere, containers: [{name: main, image: redis}]}}")
+	o.does("apply -f twin.yaml")
+	assert.Contains(t, o.does("get pods -l app=twin"), "twin.shop")
+	assert.Contains(t, o.does("get pods -l app=twin -o name"), "No resources found in namespace default")
+	assert.Contains(t, o.fails("delete pod/twin.shop -n default"), "is in namespace shop")
+	assert.Equal(t, "twin.shop is removed", o.does("get pods -A -l app=twin -o name | xargs drover delete"))
+	assert.Regexp(t, `(?s)Name: +web-.*Name: +web-`, o.does("describe pods -l app=web"))
 	assert.Regexp(t, `(?s)Ready: +2/2.*Image: +nginx.*`+pods[1][len("pod/"):]+`.*Applied +ams +created on request at ams`, o.does("describe deploy web"))
 	assert.Equal(t, "red", o.does("exec deploy web -- printenv COLOUR"))
 	assert.Equal(t, "red", o.does("exec -l app=web -- printenv COLOUR"))
@@ -167,6 +174,7 @@ func TestTheSecondDay(t *testing.T) {
 	assert.Contains(t, o.does("drill run moves --pod deploy/web --dry-run"), "on pod "+pods[0][len("pod/"):])
 	o.does("migrate pod/crash --to fra")
 	assert.Equal(t, "first run", o.does("logs crash --previous"))
+	assert.Equal(t, "[crash] first run", o.does("logs crash solo --previous"))
 	o.does("migrate deployment web --to nyc")
 	assert.Equal(t, "nyc nyc", o.does("get pods -l app=web -o jsonpath='{.items[*].spec.nodeName}'"))
 
@@ -192,6 +200,7 @@ func TestTheSecondDay(t *testing.T) {
 	eventually(t, "the events", func() error {
 		return o.prints("events deploy/web -o jsonpath='{.events[?(@.kind==\"deployment\")].reason}'", "Applied Restarted Applied RolledBack Scaled")
 	})
+	assert.Contains(t, o.does("events deploy/web"), "Removing")
 	assert.NotContains(t, o.does("events -n shop"), "web")
 
 	t.Log("pruning, and a file with an Ingress")
@@ -260,5 +269,5 @@ EOF`, name, site))
 	assert.Regexp(t, `\* \* \* \* \* +Asia/Kolkata`, m.do(t, site, "get", "cj"))
 	m.do(t, site, "create", "job", "now", "--from", "cronjob/"+name+".shop")
 	m.do(t, site, "delete", "cronjob", name, "-n", "shop")
-	assert.Equal(t, "job/now.shop\n", m.do(t, site, "get", "jobs", "-o", "name"))
+	assert.Equal(t, "job/now.shop\n", m.do(t, site, "get", "jobs", "-A", "-o", "name"))
 }

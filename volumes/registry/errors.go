@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"syscall"
 
 	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
 
@@ -64,6 +65,8 @@ func kindOf(err error) error {
 		return kindOfStatus(later.status)
 	case errors.As(err, &said):
 		return kindOfStatus(said.StatusCode)
+	case errors.Is(err, syscall.ECONNREFUSED): // for a private address, the library has then also tried plain HTTP
+		return ErrUnreachable
 	case errors.Is(err, errPlain), errors.As(err, &authority), errors.As(err, &hostname), errors.As(err, &invalid), errors.As(err, &record),
 		strings.Contains(err.Error(), "server gave HTTP response to HTTPS client"): // net/http has no type for it
 		return ErrUntrusted

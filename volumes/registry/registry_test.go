@@ -180,6 +180,8 @@ func TestARegistryThatIsNotThere(t *testing.T) {
 	s.Close()
 	_, err := Open(t.Context(), n, insecure)
 	require.ErrorIs(t, err, ErrUnreachable)
+	_, err = Open(t.Context(), n, Options{})
+	require.ErrorIs(t, err, ErrUnreachable, "turning off TLS would not help")
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	_, err = Open(ctx, n, insecure)

@@ -177,8 +177,10 @@ type HistoryFilter struct {
 	Move  string                 `protobuf:"bytes,3,opt,name=move,proto3" json:"move,omitempty"`
 	Since *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
 	// These select only events, and older agents ignore them. An object is KIND/NAME, as in the event.
-	Objects   []string `protobuf:"bytes,5,rep,name=objects,proto3" json:"objects,omitempty"`
-	Namespace string   `protobuf:"bytes,6,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Objects []string `protobuf:"bytes,5,rep,name=objects,proto3" json:"objects,omitempty"`
+	// Also select the pods that have the names which the workloads among the objects give, even removed ones.
+	WithPods  bool   `protobuf:"varint,8,opt,name=with_pods,json=withPods,proto3" json:"with_pods,omitempty"`
+	Namespace string `protobuf:"bytes,6,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	// Normal or Warning.
 	Type          string `protobuf:"bytes,7,opt,name=type,proto3" json:"type,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -248,6 +250,13 @@ func (x *HistoryFilter) GetObjects() []string {
 		return x.Objects
 	}
 	return nil
+}
+
+func (x *HistoryFilter) GetWithPods() bool {
+	if x != nil {
+		return x.WithPods
+	}
+	return false
 }
 
 func (x *HistoryFilter) GetNamespace() string {
@@ -987,13 +996,14 @@ const file_events_proto_rawDesc = "" +
 	" \x01(\v2\x1a.google.protobuf.TimestampR\tfirstTime\x12\x12\n" +
 	"\x04move\x18\v \x01(\tR\x04move\x12\x1d\n" +
 	"\n" +
-	"other_node\x18\f \x01(\tR\totherNode\"\xc7\x01\n" +
+	"other_node\x18\f \x01(\tR\totherNode\"\xe4\x01\n" +
 	"\rHistoryFilter\x12\x10\n" +
 	"\x03pod\x18\x01 \x01(\tR\x03pod\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x12\n" +
 	"\x04move\x18\x03 \x01(\tR\x04move\x120\n" +
 	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x18\n" +
-	"\aobjects\x18\x05 \x03(\tR\aobjects\x12\x1c\n" +
+	"\aobjects\x18\x05 \x03(\tR\aobjects\x12\x1b\n" +
+	"\twith_pods\x18\b \x01(\bR\bwithPods\x12\x1c\n" +
 	"\tnamespace\x18\x06 \x01(\tR\tnamespace\x12\x12\n" +
 	"\x04type\x18\a \x01(\tR\x04type\"\x93\x01\n" +
 	"\x0fHistoryCoverage\x120\n" +

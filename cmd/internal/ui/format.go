@@ -40,7 +40,7 @@ func CheckFormat(format string) error {
 	}
 	return &api.Error{
 		Code: api.InvalidArgument, Why: fmt.Sprintf("--output %.40q must be one of %sTEMPLATE", format, strings.Join(all, ", ")),
-		Cure: "omit it for a table; use json, yaml or jsonpath in scripts",
+		Cure: "omit it for a table; use json, yaml or jsonpath in scripts, or name for a list",
 	}
 }
 

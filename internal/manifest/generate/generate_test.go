@@ -31,7 +31,7 @@ func TestSourcesStayAsTheyAre(t *testing.T) {
 }
 
 func TestMistakesQuoteNoValue(t *testing.T) {
-	files(t, map[string]string{"export": "export A=hunter2", "lines": "A=x\nhunter2\n", "utf16": "\xff\xfeA\x00", "half": strings.Repeat("x", manifest.MaxObjectSize/2)})
+	files(t, map[string]string{"export": "export A=hunter2", "lines": "A=x\nhunter2\n", "mac": "#\rA=hunter2", "utf16": "\xff\xfeA\x00", "half": strings.Repeat("x", manifest.MaxObjectSize/2)})
 	for want, from := range map[string]Sources{
 		"number 2 is not KEY=VALUE": {Literals: []string{"a=b", "hunter2"}},
 		"given twice":               {Literals: []string{"a=hunter2", "a=c"}},
@@ -42,6 +42,7 @@ func TestMistakesQuoteNoValue(t *testing.T) {
 		"larger than the limit":     {Files: []string{"a=half", "b=half"}},
 		"export: line 1":            {EnvFiles: []string{"export"}},
 		"lines: line 2":             {EnvFiles: []string{"lines"}},
+		"carriage return":           {EnvFiles: []string{"mac"}},
 		"not text in UTF-8":         {EnvFiles: []string{"utf16"}},
 	} {
 		_, err := Secret(from, "")

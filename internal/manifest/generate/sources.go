@@ -122,6 +122,9 @@ func (v *values) addVariables(text []byte) error {
 	}
 	for i, line := range strings.Split(strings.TrimPrefix(string(text), "\ufeff"), "\n") {
 		line = strings.TrimLeft(strings.TrimSuffix(line, "\r"), " \t")
+		if strings.Contains(line, "\r") {
+			return fmt.Errorf("line %d has a carriage return in it: end lines with a line feed", i+1)
+		}
 		if line == "" || line[0] == '#' {
 			continue
 		}

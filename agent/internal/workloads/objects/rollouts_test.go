@@ -104,7 +104,7 @@ func TestApplyNamesThePodsThatKeepOldValues(t *testing.T) {
 	}
 	for input, want := range map[string]string{
 		config("1", "1"): "", config("2", "1"): "of all, key, part. To restart", config("1", "2"): "of all, part. To restart: drover pod stop all && ",
-		config("2", "2") + "\n---\n" + pod("all", "two"): "of key, part. To restart",
+		config("2", "2") + "\n---\n" + pod("all", "two"): "drover pod start partConfigMap c: the old values stay in all, until this update",
 	} {
 		resp, err := m.ApplyObjects(t.Context(), &droverv1.ApplyObjectsRequest{Files: []*droverv1.ManifestFile{{Data: []byte("---\n" + input)}}, DryRun: true})
 		require.NoError(t, err)

@@ -25,9 +25,13 @@ func (p *plan) staleValues() (notices []string) {
 		}
 		old, _ := p.start.Object(o.Key())
 		changed := changedKeys(old.Manifest, o.Manifest)
-		var pods, commands []string
+		var pods, commands, replaced []string
 		for _, pod := range p.start.PodsIn(o.Namespace) {
-			if pod.Stopped || pod.Deleting || p.start.Finished(pod) || !readsOnce(pod, o.Key(), changed) || p.replaces(pod) {
+			if pod.Stopped || pod.Deleting || p.start.Finished(pod) || !readsOnce(pod, o.Key(), changed) {
+				continue
+			}
+			if p.replaces(pod) { // that update may stall, or be undone
+				replaced = append(replaced, pod.Name)
 				continue
 			}
 			pods = append(pods, pod.Name)
@@ -42,6 +46,9 @@ func (p *plan) staleValues() (notices []string) {
 		if len(pods) > 0 {
 			notices = append(notices, fmt.Sprintf("%s: the old values stay in the variables or subPath mounts of %s. To restart: %s",
 				o.Key(), abridge(pods, ", "), abridge(commands, "; ")))
+		}
+		if len(replaced) > 0 {
+			notices = append(notices, fmt.Sprintf("%s: the old values stay in %s, until this update has replaced them", o.Key(), abridge(replaced, ", ")))
 		}
 	}
 	return notices
