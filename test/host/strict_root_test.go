@@ -192,7 +192,7 @@ func forbiddenCalls(t *testing.T, c *api.Client, pod string) map[string]error {
 // requireMethodsGuarded fails for a service that is served without the check of its callers.
 func requireMethodsGuarded(t *testing.T, peers *http.Client) {
 	open := regexp.MustCompile(`/(List\w*|Get|GetNetwork|GetRotations|GetDrill|Status|RoundTrips|Explain|Top\w+|Watch|DiskUsage|Inspect|HaltDrill|Submit|Read|` +
-		`GetTopology|GetNodeMeasurements|SelectPods|ReportPods)$`)
+		`GetTopology|GetNodeMeasurements|SelectPods|FindPods|ReportPods)$`)
 	tried := 0
 	protoregistry.GlobalFiles.RangeFilesByPackage("drover.v1", func(file protoreflect.FileDescriptor) bool {
 		for i := range file.Services().Len() {
