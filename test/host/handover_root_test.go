@@ -22,12 +22,12 @@ import (
 )
 
 func TestPauseWaitsForNoServer(t *testing.T) {
-	m := ownLab(t, lab.Options{Name: farName, Sites: 5})
+	m := loneLab(t, lab.Options{Name: farName, Sites: 5})
 	m.moveFarFromServers(t, "sin", "syd", "ams", "fra", "nyc")
 }
 
 func TestPauseWaitsForNoServerOfAStrictMesh(t *testing.T) {
-	m := ownLab(t, lab.Options{Name: farStrictName, Sites: 3, Strict: true})
+	m := loneLab(t, lab.Options{Name: farStrictName, Sites: 3, Strict: true})
 	m.moveFarFromServers(t, "ams", "fra", "nyc")
 }
 
@@ -82,7 +82,7 @@ func (m *mesh) moveFarFromServers(t *testing.T, a, b string, servers ...string) 
 // The servers sync their log for a commit, so this moves between plain nodes.
 func TestPauseWaitsForNoDisk(t *testing.T) {
 	const sync = 3 * time.Second
-	m := ownLab(t, lab.Options{Name: slowDiskName, Strict: true, Drills: true})
+	m := loneLab(t, lab.Options{Name: slowDiskName, Strict: true, Drills: true})
 	pod, err := m.clients["nyc"].RunPod(t.Context(), workload.Redis, "ams")
 	require.NoError(t, err)
 	counter, err := workload.NewCounter(t.Context(), m.Dialer("ams"), net.JoinHostPort(pod.Address, "6379"))

@@ -80,6 +80,12 @@ func twoSites(t *testing.T, o lab.Options) *mesh {
 func ownLab(t *testing.T, o lab.Options) *mesh {
 	t.Helper()
 	t.Parallel()
+	return loneLab(t, o)
+}
+
+// loneLab is ownLab for a test that runs alone, because other labs would add their load to a pause that it judges.
+func loneLab(t *testing.T, o lab.Options) *mesh {
+	t.Helper()
 	o.Executable, o.Conditions, o.PodCIDR6 = executable, cmp.Or(o.Conditions, normal), podCIDR6
 	l, err := lab.Up(t.Context(), o, func(string) {})
 	require.NoError(t, err)
