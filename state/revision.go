@@ -19,7 +19,7 @@ func RevisionKey(workload Object, number int64) ObjectKey {
 
 // RevisionNumber returns the number in a [RevisionKey].
 func RevisionNumber(key ObjectKey) int64 {
-	number, _ := strconv.ParseInt(key.Name[strings.LastIndexByte(key.Name, '-')+1:], 10, 64)
+	number, _ := strconv.ParseInt(key.Name[strings.LastIndexByte(key.Name, '-')+1:], 10, 64) // RevisionKey has written it
 	return number
 }
 

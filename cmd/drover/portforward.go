@@ -131,7 +131,7 @@ func listenLocally(ctx context.Context, addresses []string, port uint16) (listen
 			return nil, err
 		}
 		if host == "localhost" {
-			_ = listen("::1")
+			_ = listen("::1") // the host may have no IPv6
 		}
 	}
 	if len(listeners) == 0 {

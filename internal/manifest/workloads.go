@@ -44,7 +44,8 @@ func TemplateOf(kind state.ObjectKind, data []byte) (t corev1.PodTemplateSpec) {
 		_ = json.Unmarshal(data, &t) // Parse has encoded it
 		return t
 	}
-	if _ = json.Unmarshal(data, &object); kind == state.ObjectCronJob {
+	_ = json.Unmarshal(data, &object) // likewise
+	if kind == state.ObjectCronJob {
 		return object.Spec.JobTemplate.Spec.Template
 	}
 	return object.Spec.Template

@@ -91,6 +91,7 @@ func mayMiss(w state.Object) int {
 	if w.Generation == 1 || cmp.Or(s.Type, "RollingUpdate") != "RollingUpdate" {
 		return 0
 	}
+	// Apply refuses a value that is neither a number nor a percentage.
 	n, _ := intstr.GetScaledValueFromIntOrPercent(cmp.Or(s.RollingUpdate.MaxUnavailable, &fallback), w.Status.Desired, w.Kind == state.ObjectDaemonSet)
 	return n
 }
