@@ -75,7 +75,17 @@ func (su *Supervisor) Create(ctx context.Context, m *pod.Manifest) (state.Pod, e
 	if !su.runnable(p) {
 		return p, err
 	}
-	return state.Pod{}, errors.Join(fmt.Errorf("%s: %w", what, err), su.Teardown.Delete(context.WithoutCancel(ctx), p))
+	return state.Pod{}, errors.Join(fmt.Errorf("%s: %w", what, err), su.discard(ctx, p))
+}
+
+// discard removes a locked pod that could not start. A pod that is unlocked while the view still has it would count as lost.
+func (su *Supervisor) discard(ctx context.Context, p state.Pod) error {
+	ctx = context.WithoutCancel(ctx)
+	if err := su.Teardown.Delete(ctx, p); err != nil {
+		return err
+	}
+	su.Proposer.CatchUp(ctx)
+	return nil
 }
 
 // prepare fetches a pod's images, and returns the command that creates it on this node.
@@ -121,8 +131,7 @@ func (su *Supervisor) commitAndStart(ctx context.Context, c state.CreatePod, sta
 		return state.Pod{}, api.Errorf(code, what, "%s", r.Reason).WithCure(r.Cure)
 	}
 	if err := start(ctx, *r.Pod); err != nil {
-		cleanup := context.WithoutCancel(ctx)
-		return state.Pod{}, errors.Join(fmt.Errorf("%s: %w", what, err), su.Teardown.Delete(cleanup, *r.Pod))
+		return state.Pod{}, errors.Join(fmt.Errorf("%s: %w", what, err), su.discard(ctx, *r.Pod))
 	}
 	return *r.Pod, nil
 }

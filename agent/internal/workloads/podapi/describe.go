@@ -38,6 +38,7 @@ func (h *Pods) Describe(p state.Pod) api.Pod {
 	}
 	var status pod.Status
 	var err error
+	wasBusy := h.Owner.Busy(p.UID) // a start may end between the status and its use
 	if here {
 		status, err = h.Runtime.Status(p.UID)
 	}
@@ -79,7 +80,7 @@ func (h *Pods) Describe(p state.Pod) api.Pod {
 		out.Phase, out.Reason = api.PodMigrating, cluster.Unsettled(h.State.View(), p.Migration, h.Readiness())
 	case p.Stopped:
 		out.Phase, out.Reason = api.PodStopped, p.StopReason
-	case errors.Is(err, pod.ErrNotFound) && h.Owner.Busy(p.UID):
+	case errors.Is(err, pod.ErrNotFound) && (wasBusy || h.Owner.Busy(p.UID) || h.removed(p)):
 		out.Phase = api.PodPending
 	case h.Teardown.Failure(p.UID) != "":
 		out.Phase, out.Reason = api.PodFailed, h.Teardown.Failure(p.UID)
@@ -95,6 +96,12 @@ func (h *Pods) Describe(p state.Pod) api.Pod {
 		}
 	}
 	return out
+}
+
+// removed reports whether the mesh has dropped a pod since the caller read it.
+func (h *Pods) removed(p state.Pod) bool {
+	current, _ := h.State.View().Pod(p.Name)
+	return current.UID != p.UID
 }
 
 // manifestOf prefers the runtime's parsed copy, because the readiness reporter may describe every pod twice a second.
