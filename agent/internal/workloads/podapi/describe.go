@@ -38,7 +38,8 @@ func (h *Pods) Describe(p state.Pod) api.Pod {
 	}
 	var status pod.Status
 	var err error
-	wasBusy := h.Owner.Busy(p.UID) // a start may end between the status and its use
+	// Asked before the status is read: the pod may be unlocked just after.
+	wasBusy := here && h.Owner.Busy(p.UID)
 	if here {
 		status, err = h.Runtime.Status(p.UID)
 	}
