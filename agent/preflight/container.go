@@ -81,12 +81,22 @@ func (sc *scanner) openContainer(c Container) (*container, error) {
 	for _, p := range all {
 		sc.report.Threads += int(p.status.number("Threads"))
 		if !slices.Contains(opened.processes, p) {
-			sc.refuseIfPersistent(p, "stop it, or wait until it exits",
-				"it was started in the container from outside, for example by exec: it does not descend from the container's init process, and would be lost")
+			sc.refuseOutsider(p)
 		}
 	}
 	sc.report.Processes += len(all)
 	return opened, nil
+}
+
+// refuseOutsider refuses a process that exec has started. It may be a probe of the kubelet on a busy host, so a move waits for it.
+// A standby tries again soon anyway.
+func (sc *scanner) refuseOutsider(p *process) {
+	refuse := sc.refuseIfStuck
+	if sc.warnAtOnce {
+		refuse = sc.refuseIfSame
+	}
+	refuse(p, "", "stop it, or wait until it exits",
+		"it was started in the container from outside, for example by exec: it does not descend from the container's init process, and would be lost")
 }
 
 // read reads a process's status.

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -60,6 +61,21 @@ func executes(t *testing.T, c *container) {
 		}
 		return false
 	})
+}
+
+func TestASlowProbeIsAwaited(t *testing.T) {
+	t.Parallel()
+	p := newPod(t)
+	c := p.run(t, "app", "idle", options{})
+	executes(t, c)
+	defer time.AfterFunc(2*time.Second, func() {
+		for pid := range strings.FieldsSeq(read(filepath.Join(c.freezer().Path(), "cgroup.procs"))) {
+			if n, _ := strconv.Atoi(pid); n > 0 && n != c.init {
+				_ = unix.Kill(n, unix.SIGKILL)
+			}
+		}
+	}).Stop()
+	require.Empty(t, p.look(t).Refusals)
 }
 
 // mounts puts a directory of the host into the container.
