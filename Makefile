@@ -71,7 +71,7 @@ suites = $(RUNNER) -suites '$(1)' $(2) -- $(ARGS)
 
 .PHONY: fuzz kubernetes manifests power sim sim-breaks matrix build man deb cross test-package deps demo test test-hosts check lint vuln bench bench-table clean proto fmt help tools crash life soak compat test-upgrade
 .PHONY: unit-tests test-mesh test-strict test-observability lab-kubernetes demo-kubernetes test-kubernetes test-kubernetes-sample test-kubernetes-hosts
-.PHONY: test-all test-list test-sample test-race test-components test-prerequisites crash-program
+.PHONY: test-all test-list test-sample test-race test-components test-arm64 test-prerequisites crash-program
 
 build: ## build bin/drover, one static binary
 	@echo "build: bin/drover $(VERSION)"
@@ -91,7 +91,7 @@ man: build ## write the manual pages to build/man
 	@rm -rf build/man
 	@SOURCE_DATE_EPOCH=$$(git log -1 --format=%ct) bin/drover man build/man
 
-deb: build ## pack build/drover_*.deb and the patched CRIU as build/drover-criu_*.deb; ARCH=arm64 cross-builds the first
+deb: build ## pack build/drover_*.deb and the patched CRIU as build/drover-criu_*.deb; ARCH=arm64 cross-builds both
 	@case "$(ARCH)" in \
 	$(NATIVE)) \
 		GO=$(GO) configs/package/deb.sh bin/drover $(VERSION) $(DEB_DIR); \
@@ -99,7 +99,7 @@ deb: build ## pack build/drover_*.deb and the patched CRIU as build/drover-criu_
 	amd64 | arm64) \
 		GOARCH=$(ARCH) $(BUILD) -o build/$(ARCH)/drover ./cmd/drover; \
 		GO=$(GO) configs/package/deb.sh build/$(ARCH)/drover $(VERSION) $(DEB_DIR) bin/drover; \
-		echo "deb: CRIU is not cross-built; for drover-criu, run make deb on an $(ARCH) host";; \
+		configs/package/criu-deb.sh $(VERSION) $(DEB_DIR) $(ARCH);; \
 	*) echo "make deb: ARCH=$(ARCH) is not supported; use amd64 or arm64" >&2; exit 1;; \
 	esac
 
@@ -172,6 +172,9 @@ test-observability: test-prerequisites ## the longer tests of the web view in Ch
 
 test-hosts: test-prerequisites ## install the package on two emulated Debian hosts, move a pod, reboot, cut the link, upgrade, purge
 	@$(call suites,hosts)
+
+test-arm64: test-prerequisites ## install the packages on emulated arm64 hosts, and move pods between CPUs, page sizes and architectures
+	@$(call suites,arm64)
 
 test-kubernetes: test-prerequisites ## move the kubelet's pods on two real clusters
 	@$(if $(findstring 1.7,$(ARGS)),$(MAKE) deps-containerd-1.7)

@@ -8,6 +8,7 @@
 #   criu            compile and install the patched CRIU, for hosts without the drover-criu package
 #   host            both, and what the build, the demo and the tests need
 #   test-hosts      what the QEMU tests need
+#   test-arm64      the same, and QEMU for arm64
 #   kubernetes [1.7]  what `drover lab up --kubernetes` needs, into the tools directory; with 1.7, that containerd too
 #   pod-network     flanneld and kube-network-policies for the test clusters, into the tools directory
 #   kubernetes-hosts  what the Kubernetes tests under QEMU need
@@ -16,6 +17,7 @@
 #   journald        systemd's programs, for the test of the logs
 #   criu-build      compile the patched CRIU without installing it, and print its directory
 #   criu-unpatched  the same without the patches
+#   criu-builder ARCH  make a Debian system that cross-compiles CRIU for arm64 or amd64, and print its directory
 #   mirror          print the URL of a Debian mirror
 #   go, golangci-lint, govulncheck, checkpointctl, protoc: that tool
 set -euo pipefail
@@ -130,6 +132,7 @@ version_of() {
 	mmdebstrap) mmdebstrap --version | awk '{print $2; exit}' ;;
 	ip) ip -V | sed -n 's/.*iproute2-\([^, ]*\).*/\1/p' ;;
 	nft | iptables-nft | patchelf | curl) $1 --version | awk '{print $2; exit}' ;;
+	depmod) depmod --version | awk '{print $NF; exit}' ;;
 	strace) strace -V | awk '{print $NF; exit}' ;;
 	git) git --version | awk '{print $3; exit}' ;;
 	gcc) gcc -dumpfullversion ;;
@@ -239,15 +242,21 @@ criu_from_source() {
 }
 
 # dpkg-dev works out the dependencies of the drover-criu package.
-criu_build_packages='gcc make patch pkg-config xz-utils dpkg-dev libc6-dev libprotobuf-dev libprotobuf-c-dev protobuf-c-compiler
-	protobuf-compiler libnl-3-dev libcap-dev libnet1-dev libgnutls28-dev libbsd-dev libnftables-dev uuid-dev'
+criu_build_tools='gcc make patch xz-utils dpkg-dev libc6-dev libprotobuf-dev protobuf-c-compiler protobuf-compiler'
+criu_libraries='pkg-config libprotobuf-c-dev libnl-3-dev libcap-dev libnet1-dev libgnutls28-dev libbsd-dev libnftables-dev uuid-dev'
+criu_build_packages="$criu_build_tools $criu_libraries"
 
 # build_criu [PATCH...] sets criu_built to a directory with the binary (criu) and its unpatched source (criu.orig.tar.xz).
-# The result is cached for each set of patches, distribution release and architecture.
+# The result is cached for each set of patches, distribution release and architecture. In a builder, CRIU_CROSS names the
+# target, such as aarch64-linux-gnu.
 build_criu() {
-	criu_built=$cache/criu/$criu_pin-$(uname -m)-$(cat /etc/os-release "$@" | sha256sum | cut -c 1-16)
+	local machine=${CRIU_CROSS:-$(uname -m)} cross=()
+	machine=${machine%%-*}
+	criu_built=$cache/criu/$criu_pin-$machine-$(cat /etc/os-release "$@" | sha256sum | cut -c 1-16)
 	[ ! -d "$criu_built" ] || return 0
-	if [ "$(dpkg-query -W -f '${db:Status-Status}\n' $criu_build_packages 2>&1 | sort -u)" != installed ]; then
+	if [ -n "${CRIU_CROSS:-}" ]; then
+		cross=(ARCH="${machine%_64}" SUBARCH="$machine" CROSS_COMPILE="$CRIU_CROSS-" PKG_CONFIG="$CRIU_CROSS-pkg-config")
+	elif [ "$(dpkg-query -W -f '${db:Status-Status}\n' $criu_build_packages 2>&1 | sort -u)" != installed ]; then
 		say criu "installing the compiler and the libraries that it needs"
 		need_root "CRIU's build dependencies"
 		apt_install $criu_build_packages
@@ -264,7 +273,7 @@ build_criu() {
 	done
 	say criu "compiling with $# patches (about a minute)"
 	# CRIU's makefiles would pick up variables of drover's make, such as ARCH.
-	env -i PATH="$PATH" TMPDIR="$tmp" make -C "$tmp/criu" -j"$(nproc)" criu GITID="${id:-0}" >"$tmp/make.log" 2>&1 9>&- || {
+	env -i PATH="$PATH" TMPDIR="$tmp" make -C "$tmp/criu" -j"$(nproc)" criu GITID="${id:-0}" "${cross[@]}" >"$tmp/make.log" 2>&1 9>&- || {
 		tail -n 30 "$tmp/make.log" >&2
 		die criu "the build failed (see above)"
 	}
@@ -272,6 +281,47 @@ build_criu() {
 	install -D -t "$new" "$tmp/criu/criu/criu"
 	cp "$tmp/criu.orig.tar.xz" "$new"
 	mv -T "$new" "$criu_built" 2>/dev/null || rm -r "$new" # a concurrent run finished first
+}
+
+# A package that is built on the oldest supported release installs on all of them.
+builder_suite=bookworm
+
+# make_criu_builder ARCH sets builder to a Debian system with a cross compiler, CRIU's source, and its libraries for ARCH. Those
+# would otherwise need a second architecture in this host's dpkg.
+make_criu_builder() {
+	local compiler libraries
+	case $1 in
+	arm64) compiler=gcc-aarch64-linux-gnu ;;
+	amd64) compiler=gcc-x86-64-linux-gnu ;;
+	*) die criu "there is no builder for '$1'; use arm64 or amd64" ;;
+	esac
+	libraries=$(printf "%s:$1 " libc6-dev $criu_libraries)
+	builder=$cache/criu/builder-$1-$(sha256sum <<<"$builder_suite $criu_pin $criu_build_packages" | cut -c 1-16)
+	[ ! -d "$builder" ] || return 0
+	say criu "making a Debian system that compiles it for $1 (a few minutes, once)"
+	need_root "a cross compiler for CRIU"
+	scratch
+	criu_fetch
+	debian_system criu "$builder" $builder_suite --variant=apt --architectures="$(dpkg --print-architecture),$1" \
+		--include="$criu_build_tools $compiler $libraries" --customize-hook="copy-in $tmp/criu.orig.tar.xz /"
+}
+
+# debian_system NAME DIR SUITE OPTION...: runs mmdebstrap, unless DIR exists.
+debian_system() {
+	local name=$1 dir=$2 suite=$3
+	shift 3
+	alone "${dir%/*}/.lock"
+	[ ! -d "$dir" ] || return 0
+	[ -e /usr/share/keyrings/debian-archive-keyring.gpg ] || apt_install debian-archive-keyring
+	command -v mmdebstrap >/dev/null || apt_install mmdebstrap
+	scratch
+	rm -rf --one-file-system "$dir.new"
+	mmdebstrap --quiet --mode=root --format=directory --aptopt='APT::Install-Recommends "false"' "$@" \
+		"$suite" "$dir.new" "$(debian_mirror)" >"$tmp/mmdebstrap.log" 2>&1 9>&- || {
+		tail -n 20 "$tmp/mmdebstrap.log" >&2
+		die "$name" "could not be unpacked; is the network up?"
+	}
+	mv "$dir.new" "$dir"
 }
 
 # debian_mirror prints DEBIAN_MIRROR if it is set, or else apt's Debian mirror, or else (on Ubuntu) mmdebstrap's default.
@@ -418,26 +468,16 @@ unpack_from_apt() {
 # instead of installed, and runs with its own dynamic loader.
 qemu_suite=trixie
 
+# install_qemu NAME PACKAGES
 install_qemu() {
-	local dir=$cache/hosts/qemu
+	local dir=$cache/hosts/$1
 	if [ -d "$dir" ]; then
-		say qemu "have the one from $qemu_suite"
+		say "$1" "have the one from $qemu_suite"
 		return
 	fi
-	say qemu "unpacking the one from $qemu_suite, it emulates the hosts"
-	need_root qemu
-	alone "${dir%/*}/.lock"
-	[ ! -d "$dir" ] || return 0
-	local keyring=/usr/share/keyrings/debian-archive-keyring.gpg
-	[ -e $keyring ] || apt_install debian-archive-keyring
-	scratch
-	mmdebstrap --quiet --mode=root --variant=extract --format=directory --aptopt='APT::Install-Recommends "false"' \
-		--include=qemu-system-x86 $qemu_suite "$tmp/qemu" "$(debian_mirror)" >"$tmp/qemu.log" 2>&1 9>&- || {
-		tail -n 20 "$tmp/qemu.log" >&2
-		die qemu "could not be unpacked; is the network up?"
-	}
-	cp -a "$tmp/qemu" "$dir.new"
-	mv "$dir.new" "$dir"
+	say "$1" "unpacking the one from $qemu_suite, it emulates the hosts"
+	need_root "$1"
+	debian_system "$1" "$dir" $qemu_suite --variant=extract --include="$2"
 }
 
 # ---- Chromium ---------------------------------------------------------------------------------------------
@@ -598,8 +638,15 @@ unpack_debian() {
 install_test_hosts() {
 	programs=$programs_hosts
 	install_programs
-	install_qemu
+	install_qemu qemu qemu-system-x86
 	install_go
+}
+
+install_test_arm64() {
+	install_test_hosts
+	programs='depmod kmod it indexes the modules of the arm64 kernels'
+	install_programs
+	install_qemu qemu-arm64 qemu-system-arm,qemu-user
 }
 
 # The systemd package does not replace the host's init; systemd-sysv would.
@@ -639,8 +686,10 @@ pods) install_pods ;;
 criu) install_patched_criu ;;
 criu-build) build_criu "$here"/criu/*.patch >&2; echo "$criu_built" ;;
 criu-unpatched) build_criu >&2; echo "$criu_built" ;;
+criu-builder) make_criu_builder "${2-}" >&2; echo "$builder" ;;
 host) install_host ;;
 test-hosts) install_test_hosts ;;
+test-arm64) install_test_arm64 ;;
 kubernetes) install_kubernetes "${2-}" ;;
 pod-network) install_pod_network ;;
 kubernetes-hosts) install_test_hosts; install_kubernetes; install_pod_network; install_guest_runc ;;
@@ -653,5 +702,5 @@ golangci-lint) go_tool golangci-lint $golangci_pin github.com/golangci/golangci-
 govulncheck) go_tool govulncheck $govulncheck_pin golang.org/x/vuln/cmd/govulncheck "it checks for known vulnerabilities" ;;
 checkpointctl) go_tool checkpointctl $checkpointctl_pin github.com/checkpoint-restore/checkpointctl "the tests read exported checkpoints with it" ;;
 protoc) install_protoc ;;
-*) echo "usage: $0 pods|criu|criu-build|criu-unpatched|host|test-hosts|kubernetes|pod-network|kubernetes-hosts|chromium|journald|prometheus|mirror|go|golangci-lint|govulncheck|checkpointctl|protoc" >&2; exit 2 ;;
+*) echo "usage: $0 pods|criu|criu-build|criu-unpatched|criu-builder|host|test-hosts|test-arm64|kubernetes|pod-network|kubernetes-hosts|chromium|journald|prometheus|mirror|go|golangci-lint|govulncheck|checkpointctl|protoc" >&2; exit 2 ;;
 esac

@@ -35,7 +35,8 @@ place() { install -D -m "${3:-644}" "$1" "$root/$2"; }
 # compress PATH writes standard input to a gzip file in the package.
 compress() { mkdir -p "$(dirname "$root/$1")"; gzip -9n >"$root/$1"; }
 
-# finish CONTROL VERSION ARCH DIR fills in the control file and writes DIR/NAME_VERSION_ARCH.deb.
+# finish CONTROL VERSION ARCH DIR fills in the control file and writes DIR/NAME_VERSION_ARCH.deb. In a chroot, SHOWN_DIR is
+# what the user calls DIR.
 finish() {
 	local name size deb
 	name=$(sed -n 's/^Package: //p' "$1")
@@ -53,5 +54,5 @@ CHANGELOG
 	deb=$(realpath "$4")/${name}_$2_$3.deb
 	dpkg-deb --root-owner-group "-Z${DEB_COMPRESSION:-xz}" --build "$root" "$deb.new" >/dev/null
 	mv "$deb.new" "$deb"
-	echo "deb: $deb"
+	echo "deb: ${SHOWN_DIR:-${deb%/*}}/${deb##*/}"
 }

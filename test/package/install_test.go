@@ -126,6 +126,7 @@ func (s system) arm64(t *testing.T) {
 	run(t, []string{"GOARCH=arm64", "CGO_ENABLED=0"}, "go", "test", "-c", "-trimpath", "-vet=off", "-o", s.path("/arm64/criu.test"), "./agent/criu")
 	s.sh(t, "apt install --yes --no-install-recommends qemu-user && dpkg-deb --extract /arm64/drover_*_arm64.deb /arm64/files")
 	require.Equal(t, "arm64", s.sh(t, "dpkg-deb --field /arm64/drover_*_arm64.deb Architecture"))
+	require.Equal(t, "arm64", s.sh(t, "dpkg-deb --field /arm64/drover-criu_*_arm64.deb Architecture"))
 	require.FileExists(t, s.path("/arm64/files/usr/share/man/man1/drover.1.gz"))
 	requireNotices(t, s.path("/arm64/files"))
 
@@ -133,7 +134,6 @@ func (s system) arm64(t *testing.T) {
 	require.Contains(t, s.sh(t, drover+" version"), "linux/arm64")
 	// Other checks may fail under emulation, which makes the exit code 6.
 	architecture := s.finding(t, drover+" doctor -o json || [ $? = 6 ]", "architecture")
-	require.Equal(t, doctor.Warn, architecture.Level)
-	require.Contains(t, architecture.Found, "write-protect tracking is x86-64 only")
+	require.Equal(t, doctor.OK, architecture.Level)
 	require.Contains(t, s.sh(t, "qemu-aarch64 -cpu cortex-a72 /arm64/criu.test -test.v -test.run CPU"), "PASS: TestCPUCheckDoesNotNeedCRIUOnARM")
 }
