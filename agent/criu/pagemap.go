@@ -29,10 +29,13 @@ const (
 	pagemapShared = "shmem-" // pagemaps of shared memory, which is never restored lazily
 )
 
+// extentPage is the size in bytes of the pages that an [Extent] counts.
+const extentPage = 4096
+
 // Extent is a run of pages that a dump found in a process.
 type Extent struct {
-	Address, Pages uint64
-	Lazy           bool // left out of the images, so they must be supplied to the restore
+	Address, Pages uint64 // pages of 4 KiB, however large this kernel's are
+	Lazy           bool   // left out of the images, so they must be supplied to the restore
 }
 
 // Pagemaps calls each for every dumped process, with its PID inside the container and its pages in address order.
@@ -91,6 +94,7 @@ var errPagemap = errors.New("not a valid image of the expected type")
 
 func parsePagemap(data []byte) (found []Extent, err error) {
 	const entrySize = 20 // typical size in bytes
+	parts := uint64(os.Getpagesize() / extentPage)
 	head, found := true, make([]Extent, 0, len(data)/entrySize)
 	err = messages(data, pagemapMagic, func(entry []byte) error {
 		if head {
@@ -98,7 +102,7 @@ func parsePagemap(data []byte) (found []Extent, err error) {
 			return nil
 		}
 		address, pages, flags, err := pagemapEntry(entry)
-		found = append(found, Extent{Address: address, Pages: pages, Lazy: flags&flagLazy != 0 && flags&flagPresent == 0})
+		found = append(found, Extent{Address: address, Pages: pages * parts, Lazy: flags&flagLazy != 0 && flags&flagPresent == 0})
 		return err
 	})
 	return found, err

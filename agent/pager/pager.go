@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// PageSize is the size of a page in bytes.
+// PageSize is the size of a page in bytes, as it is hashed, sent and stored. A kernel's page may consist of several.
 const PageSize = 4096
 
 // Space identifies an address space in a pod. It belongs to a process, to shared memory (see [Shared] and [Segment]), or to an

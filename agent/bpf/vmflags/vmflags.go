@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math/bits"
+	"runtime"
 	"strconv"
 
 	"github.com/cilium/ebpf"
@@ -67,6 +68,9 @@ func appendNames(b []byte, flags uint64) ([]byte, error) {
 		"rd", "wr", "ex", "sh", "mr", "mw", "me", "ms", "gd", "um", "pf", "gu", "uw", "lo", "io", "sr",
 		"rr", "dc", "de", "lf", "ac", "nr", "ht", "sf", 25: "wf", "dd", "sd", "mm", "hg", "nh", "mg",
 		40: "dp", 42: "sl", 63: "sl", // bit 63 until Linux 6.16
+	}
+	if runtime.GOARCH == "arm64" {
+		names[24] = "bt" // nearly all code of a recent distribution has it
 	}
 	for ; flags != 0; flags &= flags - 1 {
 		bit := bits.TrailingZeros64(flags)

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/drover-mesh/drover/agent/internal/sys/pagetable"
 	"github.com/drover-mesh/drover/agent/pager"
 	"github.com/drover-mesh/drover/agent/pager/store"
 )
@@ -35,29 +36,35 @@ const outOfMemory = 10 * time.Millisecond
 
 // answer resolves a page fault with the page from the store, or with zeros.
 func (p *process) answer(s *space, addr uint64) {
-	slot, known := s.view.Lookup(addr)
-	if known && !p.store.Present(slot) {
-		p.await(s, addr, slot)
+	addr = pageOf(addr)
+	known, absent := false, false
+	for part, slot := range partsOf(s.view, addr, parts()) {
+		if known = true; !p.store.Present(slot) {
+			p.await(s, part, slot)
+			absent = true
+		}
+	}
+	if absent {
 		return
 	}
 	var err error
 	if known {
-		_, err = p.put(s, store.Piece{Start: addr, Slot: slot, Pages: 1})
+		_, err = p.put(s, store.Piece{Start: addr, Pages: parts()})
 	} else {
 		err = s.fd.zero(addr)
 	}
 	switch {
 	case err == nil:
 		if known {
-			p.state.Filled++
-			s.view.Drop(addr, 1)
+			p.state.Filled += uint64(parts())
+			s.view.Drop(addr, parts())
 			if !p.backlog.lasts(p.state.Begun != 0) || p.backlog.again(addr) {
 				s.near = pager.Run{Space: s.name, Start: addr &^ (around - 1), Pages: around / pager.PageSize}
 			}
 		}
 	case errors.Is(err, unix.EEXIST):
 		if known {
-			s.view.Drop(addr, 1)
+			s.view.Drop(addr, parts())
 		}
 		p.wake(s, addr)
 	case errors.Is(err, unix.ENOENT): // the mapping has changed; a thread that still needs the page faults again
@@ -75,7 +82,7 @@ func (p *process) answer(s *space, addr uint64) {
 }
 
 func (p *process) wake(s *space, addr uint64) {
-	if err := s.fd.wake(addr, pager.PageSize); err != nil {
+	if err := s.fd.wake(addr, pagetable.PageSize()); err != nil {
 		p.fail(fmt.Errorf("waking who waits for page %#x of %s: %w", addr, s.name, err))
 	}
 }

@@ -29,21 +29,21 @@ func (p *process) check(s *space) {
 			s.known = allKnown
 			return
 		}
-		pages := max(s.asks, 1)
+		pages := max(s.asks, parts())
 		err := s.fd.probe(start, pages*pager.PageSize, p.unreadable)
-		if pages == 1 && errors.Is(err, unix.ENOENT) { // see fill
-			err = s.fd.probe(start, pager.PageSize, p.unreadable)
+		if pages == parts() && errors.Is(err, unix.ENOENT) { // see fill
+			err = s.fd.probe(start, pages*pager.PageSize, p.unreadable)
 		}
 		switch {
 		case errors.Is(err, unix.EAGAIN): // an event must be read first
 			p.refused = true
 			p.turn++
 			return
-		case pages > 1 && (errors.Is(err, unix.ENOENT) || errors.Is(err, unix.EINVAL)): // past the mapping or the address space
+		case pages > parts() && (errors.Is(err, unix.ENOENT) || errors.Is(err, unix.EINVAL)): // past the mapping or the address space
 			s.asks = pages / 2
 			continue
 		case errors.Is(err, unix.ENOENT):
-			s.view.Drop(start, 1)
+			s.view.Drop(start, pages)
 		default: // lazy, or unknown until the pages are filled in
 			s.asks = min(2*pages, maxCheck)
 		}

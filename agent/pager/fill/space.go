@@ -3,6 +3,7 @@ package fill
 import (
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"time"
 
@@ -156,7 +157,7 @@ func (p *process) do(s *space) error {
 	case eventFault:
 		p.state.Faults++
 		p.backlog.faulted = time.Now()
-		p.answer(s, m.Args[1]&^uint64(pager.PageSize-1))
+		p.answer(s, m.Args[1])
 		return nil
 	case eventFork:
 		return p.forked(s, int(int32(m.Args[0])))
@@ -206,7 +207,7 @@ func (p *process) reapExited(n int) {
 		p.checked = (p.checked + 1) % p.top
 		if s := p.spaces[p.checked]; s != nil {
 			n--
-			if err := s.fd.probe(1<<20, pager.PageSize, p.unreadable); errors.Is(err, unix.ESRCH) {
+			if err := s.fd.probe(1<<20, os.Getpagesize(), p.unreadable); errors.Is(err, unix.ESRCH) {
 				p.releaseSpace(s)
 			}
 		}

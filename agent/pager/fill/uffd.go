@@ -6,6 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/drover-mesh/drover/agent/internal/sys/pagetable"
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
@@ -83,7 +84,7 @@ func (u userfault) zero(at uint64) error {
 	arg := struct {
 		start, len, mode uint64
 		zeroed           int64
-	}{start: at, len: pager.PageSize}
+	}{start: at, len: pagetable.PageSize()}
 	if _, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(u), uffdZero, uintptr(unsafe.Pointer(&arg))); errno != 0 {
 		return gone(errno)
 	}
@@ -122,7 +123,8 @@ func (u userfault) wake(start, size uint64) error {
 func (u userfault) wakeAll() error {
 	const lowest = 1 << 20 // above any vm.mmap_min_addr that is in use, and below any mapping
 	var err error
-	for _, end := range []uint64{1<<56 - pager.PageSize, 1 << 52, 1<<48 - pager.PageSize, 1 << 48, 1<<47 - pager.PageSize, 1 << 47, 1 << 42, 1 << 39, 1 << 38} {
+	page := pagetable.PageSize()
+	for _, end := range []uint64{1<<56 - page, 1 << 52, 1 << 48, 1<<48 - page, 1 << 47, 1<<47 - page, 1 << 42, 1 << 39, 1 << 38, 1 << 36} {
 		if err = u.wake(lowest, end-lowest); !errors.Is(err, unix.EINVAL) {
 			return err
 		}

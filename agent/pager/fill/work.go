@@ -3,6 +3,7 @@ package fill
 import (
 	"errors"
 	"fmt"
+	"os"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -86,7 +87,7 @@ func (p *process) fill(s *space) {
 		return
 	}
 	done, err := p.put(s, piece)
-	if errors.Is(err, unix.ENOENT) && piece.Pages == 1 {
+	if errors.Is(err, unix.ENOENT) && piece.Pages == parts() {
 		// Retry to be sure that there is no mapping. It may have been in the middle of a remap, in which case the kernel now
 		// returns EAGAIN.
 		done, err = p.put(s, piece)
@@ -96,11 +97,11 @@ func (p *process) fill(s *space) {
 		p.state.Filled += uint64(done)
 		s.limit = min(2*s.limit, maxChunk)
 	case errors.Is(err, unix.EEXIST): // already filled in by a fault
-		done = 1
-	case errors.Is(err, unix.ENOENT) && piece.Pages > 1: // the end of a mapping
+		done = parts()
+	case errors.Is(err, unix.ENOENT) && piece.Pages > parts(): // the end of a mapping
 		s.limit = max(piece.Pages/2, 1)
 	case errors.Is(err, unix.ENOENT):
-		done = 1
+		done = parts()
 	case errors.Is(err, unix.EAGAIN): // an event must be read first
 		p.refused = true
 		p.turn++
@@ -122,7 +123,7 @@ func (p *process) fill(s *space) {
 // put copies a piece from the store into the process. It returns the result of userfault.copy.
 func (p *process) put(s *space, piece store.Piece) (int, error) {
 	content := p.content[:piece.Pages*pager.PageSize]
-	if err := p.store.Read(piece.Slot, content); err != nil {
+	if err := gather(p.store, s.view, piece.Start, content); err != nil {
 		return 0, err
 	}
 	return s.fd.copy(piece.Start, content)
@@ -135,7 +136,7 @@ func (s *space) piece() (store.Piece, bool) {
 	}
 	s.near = pager.Run{}
 	if !s.blank {
-		return s.view.Next(s.next, s.limit)
+		return nextPages(s.view, s.next, s.limit, parts())
 	}
 	for len(s.come) > 0 {
 		if piece, ok := s.first(s.come[0]); ok {
@@ -157,7 +158,7 @@ func (s *space) first(r pager.Run) (store.Piece, bool) {
 	if r.Pages == 0 {
 		return store.Piece{}, false
 	}
-	piece, ok := s.view.Next(r.Start, min(s.limit, r.Pages))
+	piece, ok := nextPages(s.view, r.Start, min(s.limit, r.Pages), parts())
 	return piece, ok && piece.Start < r.End()
 }
 
@@ -182,7 +183,7 @@ func (p *process) filled(s *space) {
 	case s.view.Left() == 0:
 		// The kernel returns EAGAIN while an event is unread. That event may be the fork of a child that still needs these
 		// pages.
-		if err := s.fd.probe(1<<20, pager.PageSize, p.unreadable); errors.Is(err, unix.EAGAIN) {
+		if err := s.fd.probe(1<<20, os.Getpagesize(), p.unreadable); errors.Is(err, unix.EAGAIN) {
 			p.refused = true
 			p.turn++
 			return

@@ -33,7 +33,7 @@ func (w *entryWalker) each(pagemap int, of mapping, visit func(page span, entry 
 			return of.start, err
 		}
 		for _, e := range w.entries[:n] {
-			page := span{of.start, of.start + pager.PageSize}
+			page := span{of.start, of.start + pagetable.PageSize()}
 			of.start = page.end
 			if !pagetable.Populated(e) || e&not != 0 || w.isZero(e) {
 				continue
@@ -51,7 +51,7 @@ func (w *entryWalker) isZero(entry uint64) bool {
 
 // fill reads the entries of the first pages of a range.
 func (w *entryWalker) fill(pagemap int, of span) (int, error) {
-	return pagetable.Read(pagemap, of.start, w.entries[:min(of.pages(), len(w.entries))])
+	return pagetable.Read(pagemap, of.start, w.entries[:min((of.end-of.start)/pagetable.PageSize(), uint64(len(w.entries)))])
 }
 
 func openEntryWalker() (*entryWalker, error) {
@@ -69,7 +69,7 @@ func openEntryWalker() (*entryWalker, error) {
 	w := &entryWalker{entries: make([]uint64, room)}
 	first := page[0] // reading maps the zero page, in most kernels
 	at := uint64(uintptr(unsafe.Pointer(unsafe.SliceData(page))))
-	if _, err := w.fill(self, span{at, at + pager.PageSize}); err != nil {
+	if _, err := w.fill(self, span{at, at + pagetable.PageSize()}); err != nil {
 		return nil, err
 	}
 	if frame := w.entries[first] & pagetable.Frame; isZeroPage(frame) {

@@ -26,7 +26,7 @@ type Tracking string
 // The tracking methods.
 const (
 	Auto         Tracking = "auto"          // Hash until [Memory.Watch] is called, then the first other method that the kernel supports
-	WriteProtect Tracking = "write-protect" // the kernel records the first write to each page: Linux 6.7, amd64
+	WriteProtect Tracking = "write-protect" // the kernel records the first write to each page: Linux 6.7
 	SoftDirty    Tracking = "soft-dirty"    // the kernel records writes; needs CONFIG_MEM_SOFT_DIRTY
 	Hash         Tracking = "hash"          // no tracking: all pages are reported as written, and the caller compares their content
 )

@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/drover-mesh/drover/agent/pager"
+	"github.com/drover-mesh/drover/agent/internal/sys/pagetable"
 )
 
 // Categories of pages, and the flags of a scan: enum and PM_SCAN_* in include/uapi/linux/fs.h of the kernel's source.
@@ -70,11 +70,11 @@ func (w *scanWalker) scan(pagemap int, of span, arg scanArg, visit func(span, ui
 	arg.vec = uint64(uintptr(unsafe.Pointer(unsafe.SliceData(w.regions))))
 	arg.end = of.end
 	if arg.flags&scanProtect != 0 {
-		arg.maxPages = stride / pager.PageSize
+		arg.maxPages = stride / pagetable.PageSize()
 	}
 	for arg.start < of.end {
 		// The kernel allocates its own buffer for up to this many regions.
-		arg.vecLen = min((arg.end-arg.start)/pager.PageSize+2, uint64(len(w.regions)))
+		arg.vecLen = min((arg.end-arg.start)/pagetable.PageSize()+2, uint64(len(w.regions)))
 		n, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(pagemap), ioctlPagemapScan, uintptr(unsafe.Pointer(&arg)))
 		if errno == unix.EINTR {
 			continue
@@ -109,8 +109,8 @@ func newWalker() (walker, error) {
 	const room = 8192 // regions: 192 KiB
 	for _, guards := range []uint64{pageGuard, 0} {
 		w := &scanWalker{guards: guards, regions: make([]pageRegion, room)}
-		at := uint64(uintptr(unsafe.Pointer(unsafe.SliceData(w.regions)))) &^ (pager.PageSize - 1)
-		if _, err = w.walk(self, mapping{span: span{at, at + pager.PageSize}}, 0, func(span, uint64) {}); err == nil {
+		at := uint64(uintptr(unsafe.Pointer(unsafe.SliceData(w.regions)))) &^ (pagetable.PageSize() - 1)
+		if _, err = w.walk(self, mapping{span: span{at, at + pagetable.PageSize()}}, 0, func(span, uint64) {}); err == nil {
 			return w, nil
 		}
 	}

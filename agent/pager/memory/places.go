@@ -1,9 +1,6 @@
 package memory
 
-import (
-	"github.com/drover-mesh/drover/agent/internal/sys/pagetable"
-	"github.com/drover-mesh/drover/agent/pager"
-)
+import "github.com/drover-mesh/drover/agent/internal/sys/pagetable"
 
 // placed is a run of pages that are also physically contiguous.
 type placed struct {
@@ -11,7 +8,7 @@ type placed struct {
 	at uint64 // physical location of the first page, from the page map
 }
 
-func (p placed) of(address uint64) uint64 { return p.at + (address-p.start)/pager.PageSize }
+func (p placed) of(address uint64) uint64 { return p.at + (address-p.start)/pagetable.PageSize() }
 
 // places records where the pages of a space are in the host's memory or swap.
 type places struct {

@@ -62,6 +62,8 @@ func (s *space) readPrivate(from uint64, into []byte) int {
 // isExclusive reports whether no other process maps any of these pages.
 func (s *space) isExclusive(from uint64, pages int) bool {
 	var entries [atOnce]uint64
+	size := pagetable.PageSize()
+	pages = int((from%size + uint64(pages)*pager.PageSize + size - 1) / size)
 	if n, err := pagetable.Read(s.pagemap, from, entries[:pages]); err != nil || n < pages {
 		return false
 	}

@@ -5,6 +5,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/sys/pagetable"
 )
 
 // sentinel is our own mapping of an object, used to detect removed pages. If a process removes pages (MADV_REMOVE in
@@ -34,10 +36,9 @@ func (s *sentinel) lost(w walker, object int, size uint64, pages []span) (lost [
 // renew maps the lost pages again and returns them with their surroundings. The kernel may map up to a huge page around them,
 // which would hide a removal that has just happened there.
 func (s *sentinel) renew(lost []span) (around []span, err error) {
-	const huge = 2 << 20
-	base, size := s.base(), uint64(len(s.pages))
+	huge, base, size := pagetable.HugePageSize(), s.base(), uint64(len(s.pages))
 	for _, part := range lost {
-		for at := part.start; at < part.end; at += stride {
+		for at := part.start &^ (pagetable.PageSize() - 1); at < part.end; at += stride {
 			if err := unix.Madvise(s.pages[at:min(at+stride, part.end)], unix.MADV_POPULATE_READ); err != nil { // Linux 5.14
 				return nil, fmt.Errorf("mapping its pages: %w", err)
 			}

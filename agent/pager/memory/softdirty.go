@@ -90,7 +90,7 @@ func newSoftDirty() (*method, error) {
 	defer unix.Close(self)
 	at := uint64(uintptr(unsafe.Pointer(unsafe.SliceData(page))))
 	var is uint64
-	if _, err := w.each(self, mapping{span: span{at, at + pager.PageSize}}, func(_ span, entry uint64) { is = entry }); err != nil {
+	if _, err := w.each(self, mapping{span: span{at, at + pagetable.PageSize()}}, func(_ span, entry uint64) { is = entry }); err != nil {
 		return nil, err
 	}
 	if is&pagetable.SoftDirty == 0 {

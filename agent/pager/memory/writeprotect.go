@@ -160,9 +160,6 @@ func newWriteProtect(w walker) (*method, error) {
 	if _, ok := w.(*scanWalker); !ok {
 		return nil, errors.New("this kernel has no PAGEMAP_SCAN (Linux 6.7)")
 	}
-	if !canInject {
-		return nil, errors.New("it is not built for this processor")
-	}
 	fd, err := newUserfaultfd()
 	if err != nil {
 		return nil, err
@@ -271,8 +268,11 @@ func findSyscall(s *space) (uint64, error) {
 		if err != nil {
 			return 0, fmt.Errorf("reading its vDSO: %w", err)
 		}
-		if i := bytes.Index(code[:n], syscallInstruction[:]); i >= 0 {
-			return base + uint64(i), nil
+		instruction := binary.NativeEndian.AppendUint64(nil, syscallInstruction)[:syscallSize]
+		for i := 0; i < n; i += instructionAlignment {
+			if bytes.HasPrefix(code[i:n], instruction) {
+				return base + uint64(i), nil
+			}
 		}
 	}
 	return 0, errors.New("no system call instruction found in its vDSO")

@@ -103,7 +103,7 @@ func open(id, flag int) (*os.File, error) {
 		return nil, err
 	}
 	start := uintptr(unsafe.Pointer(unsafe.SliceData(attached)))
-	end := start + uintptr(len(attached)+pager.PageSize-1)&^(pager.PageSize-1)
+	end := start + uintptr((len(attached)+os.Getpagesize()-1)&^(os.Getpagesize()-1))
 	f, err := os.OpenFile(fmt.Sprintf("/proc/self/map_files/%x-%x", start, end), flag, 0)
 	return f, errors.Join(err, unix.SysvShmDetach(attached))
 }

@@ -20,17 +20,25 @@ const (
 	Present   = 1 << 63
 )
 
+// PageSize returns the size of this kernel's pages in bytes. Each has one entry.
+func PageSize() uint64 { return uint64(os.Getpagesize()) }
+
+// HugePageSize returns the size of a transparent huge page in bytes, which is what one page of entries maps.
+func HugePageSize() uint64 { return PageSize() / entrySize * PageSize() }
+
+// entrySize is the size of an entry in bytes.
+const entrySize = 8
+
 // Populated reports whether a page has content, in memory or in swap space.
 func Populated(entry uint64) bool { return entry&(Present|Swapped) != 0 && entry&guard == 0 }
 
 // Read reads the entries of the pages starting at from and returns their number. That is 0 if the address space is gone
 // (pagemap_read in fs/proc/task_mmu.c).
 func Read(pagemap int, from uint64, into []uint64) (int, error) {
-	const size = 8
-	buffer := unsafe.Slice((*byte)(unsafe.Pointer(unsafe.SliceData(into))), len(into)*size)
-	n, err := unix.Pread(pagemap, buffer, int64(from/uint64(os.Getpagesize())*size))
+	buffer := unsafe.Slice((*byte)(unsafe.Pointer(unsafe.SliceData(into))), len(into)*entrySize)
+	n, err := unix.Pread(pagemap, buffer, int64(from/PageSize()*entrySize))
 	if err != nil {
 		return 0, fmt.Errorf("reading the page map: %w", err)
 	}
-	return n / size, nil
+	return n / entrySize, nil
 }

@@ -20,6 +20,9 @@ func currentCall(tid int) (_ call, blocked bool) { return parseCall(callLine(tid
 // running is the line of a thread that is on a CPU or waits for one.
 const running = "running\n"
 
+// outsideCall begins the line of a thread that is blocked, but not in a call.
+const outsideCall = "-1 "
+
 func callLine(tid int) string {
 	text, _ := os.ReadFile("/proc/" + strconv.Itoa(tid) + "/syscall") // empty if the thread has exited
 	return string(text)

@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 	"unsafe"
@@ -15,7 +16,7 @@ import (
 // stopTimeout limits the wait for thawed threads to stop. It is reached only if one waits for a disk, or an enclosing cgroup is frozen too.
 const stopTimeout = time.Second
 
-// Thaw calls thaw, and makes those of the frozen threads that the freezer has interrupted repeat their calls; see [Repeat]. A
+// Thaw calls thaw, and makes those of the frozen threads that the freezer has interrupted repeat their calls; see [Thread.Repeat]. A
 // thread that can't be traced keeps its EINTR. If this process dies meanwhile, the kernel releases the threads unharmed.
 func Thaw(threads []int, thaw func() error) error {
 	threads = slices.DeleteFunc(slices.Clone(threads), func(tid int) bool { return !mayBeInterrupted(tid) })
@@ -33,7 +34,8 @@ func Thaw(threads []int, thaw func() error) error {
 func mayBeInterrupted(tid int) bool {
 	line := callLine(tid)
 	c, blocked := parseCall(line)
-	return line == running || blocked && (endless(c.number, c.args[2], c.args[3], c.args[4]) || onSocket(c.number)) && !stoppedBySignal(tid)
+	suspect := blocked && (endless(c.number, c.args[2], c.args[3], c.args[4]) || onSocket(c.number)) || forgetsCalls && strings.HasPrefix(line, outsideCall)
+	return line == running || suspect && !stoppedBySignal(tid)
 }
 
 // stoppedBySignal reports whether a frozen thread is also in a group stop. Attaching to it would wait until cgroup v1 thaws it.
@@ -86,9 +88,8 @@ func release(tid int) bool {
 	if _, _, errno := unix.Syscall6(unix.SYS_PTRACE, unix.PTRACE_GETSIGINFO, uintptr(tid), 0, uintptr(unsafe.Pointer(&info)), 0, 0); errno != 0 {
 		return false
 	}
-	var regs unix.PtraceRegs
-	if unix.PtraceGetRegs(tid, &regs) == nil && Repeat(&regs) {
-		_ = unix.PtraceSetRegs(tid, &regs) // fails only if the thread was killed
+	if t := (&Thread{ID: int64(tid)}); t.Load() == 0 {
+		t.Repeat()
 	}
 	var signal int32
 	if info.Code>>8 != unix.PTRACE_EVENT_STOP { // a signal came first, and must still be delivered

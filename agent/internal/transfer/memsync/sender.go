@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"path"
 	"sync"
@@ -30,6 +31,7 @@ type Sender struct {
 	reader   *timedReader
 	Sender   *send.Sender
 	throttle *freeze.Throttle
+	log      *slog.Logger
 
 	prioritized bool          // pods have CPU priority over this sender
 	scanned     time.Time     // when the previous round began
@@ -78,7 +80,7 @@ func (s *Syncer) open(ctx context.Context, p migrate.Plan, pages io.Writer, know
 	if err != nil {
 		return nil, err
 	}
-	sender := &Sender{Driver: s.Driver, uid: p.Pod.UID, reader: reader, throttle: throttle}
+	sender := &Sender{Driver: s.Driver, uid: p.Pod.UID, reader: reader, throttle: throttle, log: s.Log.With("pod", p.Pod.Name)}
 	if sender.Sender, err = send.New(reader, pages, send.Options{Known: known}); err != nil {
 		return nil, errors.Join(err, reader.Close())
 	}
@@ -169,7 +171,8 @@ func (s *Sender) Lift() (restore func()) { return s.throttle.Lift() }
 // Final implements [migrate.Memory].
 func (s *Sender) Final(ctx context.Context, scanDone func()) (migrate.Sum, error) {
 	defer s.reader.beginFinal(scanDone)()
-	_, sum, err := s.Sender.Final(ctx)
+	r, sum, err := s.Sender.Final(ctx)
+	s.log.Debug("sent the memory of a frozen pod", "pages", r.Scanned, "pages_read", r.Written)
 	return migrate.Sum{Entries: sum.Entries, Digest: [2]uint64{sum.Hi, sum.Lo}}, err
 }
 

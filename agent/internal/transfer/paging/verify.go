@@ -6,13 +6,11 @@ import (
 	"slices"
 
 	"github.com/drover-mesh/drover/agent/criu"
+	"github.com/drover-mesh/drover/agent/internal/sys/pagetable"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/pager"
 	"github.com/drover-mesh/drover/agent/pager/store"
 )
-
-// hugePage is the size of a transparent huge page in bytes.
-const hugePage = 2 << 20
 
 // Verify checks that the store has every page that CRIU omitted from its images, because a missing page would read as zeros.
 // CRIU lists no pages for large mappings. For those the scan is trusted; the tests of package memory compare it with CRIU.
@@ -56,7 +54,8 @@ func missing(s *store.Sealed, space pager.Space, found []criu.Extent) (page uint
 			if ok {
 				break
 			}
-			around := pager.Run{Space: space, Start: first &^ (hugePage - 1), Pages: hugePage / pager.PageSize}
+			huge := pagetable.HugePageSize()
+			around := pager.Run{Space: space, Start: first &^ (huge - 1), Pages: int(huge / pager.PageSize)}
 			if !s.Touches(around) || !holds(found, around) {
 				return first, true
 			}

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/drover-mesh/drover/agent/criu"
+	"github.com/drover-mesh/drover/agent/internal/sys/pagetable"
 	"github.com/drover-mesh/drover/agent/pager"
 	"github.com/drover-mesh/drover/agent/pager/batch"
 	"github.com/drover-mesh/drover/agent/pager/store"
@@ -15,7 +16,8 @@ import (
 
 // The kernel pads a frozen pod's huge pages with zeros. Any other page that was not sent is missing.
 func TestMissingIgnoresHugePagePadding(t *testing.T) {
-	const page, huge = pager.PageSize, hugePage / pager.PageSize
+	const page = pager.PageSize
+	huge := pagetable.HugePageSize() / page
 	space, hasher := pager.Space{Container: "web", Pid: 1}, batch.NewHasher(1)
 	var stream bytes.Buffer
 	var sum batch.Sum

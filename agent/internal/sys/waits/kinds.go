@@ -2,17 +2,14 @@ package waits
 
 import "golang.org/x/sys/unix"
 
-const (
-	userCode64 = 0x33 // __USER_CS, the code segment of 64-bit programs
-	// restartUnlessHandled is ERESTARTNOHAND of the kernel's include/linux/errno.h. The call fails with EINTR if a signal
-	// handler runs, and is repeated otherwise.
-	restartUnlessHandled = 514
-)
+// restartUnlessHandled is ERESTARTNOHAND of the kernel's include/linux/errno.h. The call fails with EINTR if a signal handler
+// runs, and is repeated otherwise.
+const restartUnlessHandled = 514
 
 // hasDeadline reports whether the kernel continues the call from the thread's restart_block.
 func (c call) hasDeadline() bool {
 	switch c.number {
-	case unix.SYS_NANOSLEEP, unix.SYS_POLL, unix.SYS_RESTART_SYSCALL:
+	case unix.SYS_NANOSLEEP, sysPoll, unix.SYS_RESTART_SYSCALL:
 		return true
 	case unix.SYS_CLOCK_NANOSLEEP:
 		return c.args[1]&unix.TIMER_ABSTIME == 0
@@ -28,7 +25,7 @@ func (c call) hasDeadline() bool {
 //go:norace
 func endless(number, third, fourth, fifth uint64) bool {
 	switch number {
-	case unix.SYS_EPOLL_WAIT, unix.SYS_EPOLL_PWAIT:
+	case sysEpollWait, unix.SYS_EPOLL_PWAIT:
 		return int32(fourth) < 0
 	case unix.SYS_EPOLL_PWAIT2, unix.SYS_SEMTIMEDOP:
 		return fourth == 0
@@ -52,20 +49,4 @@ func onSocket(number uint64) bool {
 		return true
 	}
 	return false
-}
-
-// Repeat changes the registers of a stopped thread so that it repeats a call that the stop has ended with EINTR. It reports
-// whether it did. The kernel does not say how much of a timeout was left, so a call with one keeps its EINTR: if it started again
-// at every checkpoint, it might never end. Sockets are the exception, because a program that retries starts their timeout again too.
-//
-// Repeat may be called in a forked child that has no Go runtime.
-//
-//go:nosplit
-//go:norace
-func Repeat(r *unix.PtraceRegs) bool {
-	if r.Cs != userCode64 || -r.Rax != uint64(unix.EINTR) || !endless(r.Orig_rax, r.Rdx, r.R10, r.R8) && !onSocket(r.Orig_rax) {
-		return false
-	}
-	r.Rax = 1<<64 - restartUnlessHandled
-	return true
 }
