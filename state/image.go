@@ -2,6 +2,7 @@ package state
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 
 	"github.com/drover-mesh/drover/state/internal/table"
@@ -39,6 +40,17 @@ func (v View) Builds(name string) (all []Build) {
 		}
 		all = append(all, table.At(v.t.builds, key))
 	}
+	return all
+}
+
+// Architectures returns those of the nodes that get their pods' images from the mesh, sorted.
+func (v View) Architectures() (all []string) {
+	for _, n := range v.Nodes() {
+		if n.Arch != "" && n.Kubernetes == nil && !slices.Contains(all, n.Arch) {
+			all = append(all, n.Arch)
+		}
+	}
+	slices.Sort(all)
 	return all
 }
 

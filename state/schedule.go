@@ -31,6 +31,8 @@ type Request struct {
 	Open string
 	// Exclude lists nodes that must not be chosen, each with a reason.
 	Exclude map[string]string
+	// NoImage lists the architectures for which a new pod's images can't be had, each with a reason.
+	NoImage map[string]string
 	// Measured is what the mesh has observed, if anything. Without its RTT, latency bounds are not checked.
 	Measured Measurements
 	// Recovery is for a failover or a standby. The outage itself takes round-trip times away, so an unknown one only ranks a node lower.

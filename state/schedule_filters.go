@@ -17,7 +17,7 @@ type filter func(s scheduler, n Node, taken Allocation) (reasons []string)
 func filters() []filter {
 	return []filter{
 		notExcluded, ready, sameKind, accepted, uncordoned, selected, tolerated, unpinned, besideVolumes, noSpareCopy, freePorts,
-		enoughCapacity, sameArch, sameFlags, sameCRIU,
+		enoughCapacity, hasImages, sameArch, sameFlags, sameCRIU,
 	}
 }
 
@@ -128,6 +128,13 @@ func enoughCapacity(s scheduler, n Node, taken Allocation) []string {
 	return nil
 }
 
+func hasImages(s scheduler, n Node, _ Allocation) []string {
+	if why, lacks := s.NoImage[n.Arch]; lacks {
+		return []string{why}
+	}
+	return nil
+}
+
 // A running process detected its CPU's features at start and keeps using them, so the target must be compatible.
 
 func sameArch(s scheduler, n Node, _ Allocation) []string {
@@ -144,7 +151,8 @@ func sameFlags(s scheduler, n Node, _ Allocation) []string {
 	if s.Fresh || len(n.CPUFlags) == 0 || n.Arch != s.from.Arch { // unknown or irrelevant
 		return nil
 	}
-	missing := slices.DeleteFunc(slices.Clone(s.from.CPUFlags), func(f string) bool { return slices.Contains(n.CPUFlags, f) })
+	const kernelTimer = "evtstrm" // arm64 lists it as a feature, but no program uses it
+	missing := slices.DeleteFunc(slices.Clone(s.from.CPUFlags), func(f string) bool { return f == kernelTimer || slices.Contains(n.CPUFlags, f) })
 	if len(missing) == 0 {
 		return nil
 	}

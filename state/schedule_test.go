@@ -206,6 +206,10 @@ func TestScheduleAPodThatRuns(t *testing.T) {
 			r:    Request{To: "fra"},
 			want: "fra: its CPU lacks what that of ams1 has: a, b, c, d, e, f and 4 more",
 		},
+		"only the kernel's timer differs": {
+			mesh: []Command{RegisterNode{host("ams1", func(n *Node) { n.CPUFlags = []string{"avx", "evtstrm"} })}},
+			want: "ams2 97 | fra 97 | nyc 97 | ams1: the pod is there",
+		},
 		"another architecture": {
 			mesh: []Command{RegisterNode{host("ams2", lesser, func(n *Node) { n.Arch = "arm64" })}},
 			want: "fra 97 | nyc 97 | ams1: the pod is there | ams2: it is arm64, and the pod runs on amd64",

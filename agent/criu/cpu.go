@@ -72,17 +72,18 @@ var programFlags = regexp.MustCompile(`^(3dnow\w*|abm|adx|aes|amx_\w+|avx\w*|bmi
 	`s?sse\w*|syscall|tbm|tsc|tsxldtrk|user_shstk|vaes|vpclmulqdq|waitpkg|widekl|xgetbv1|xop|xsave\w*)$`)
 
 // CPUFlags lists the features of this host's CPU that programs may depend on, sorted, by their kernel names. CRIU's own
-// comparison does not say which feature is missing.
+// comparison does not say which feature is missing. On arm64 it adds flags such as 16k-pages for how the kernel has set the CPU up.
 func CPUFlags() ([]string, error) {
 	text, err := os.ReadFile("/proc/cpuinfo")
 	if err != nil {
 		return nil, fmt.Errorf("listing the CPU's features: %w", err)
 	}
-	return parseCPUFlags(string(text)), nil
+	flags := parseCPUFlags(string(text))
+	return slices.Sorted(slices.Values(append(flags, platformFlags(flags)...))), nil
 }
 
 // parseCPUFlags reads the features of the first CPU: "flags" on x86, where only some matter, or "Features" on ARM,
-// where all do.
+// where nearly all do.
 func parseCPUFlags(cpuinfo string) []string {
 	for line := range strings.Lines(cpuinfo) {
 		name, value, _ := strings.Cut(line, ":")
@@ -100,9 +101,9 @@ func parseCPUFlags(cpuinfo string) []string {
 	return nil
 }
 
-// MissingFlags returns the wanted flags that a host lacks.
+// MissingFlags returns the wanted flags that a host lacks. It ignores arm64's evtstrm, which is only a timer of the kernel.
 func MissingFlags(wanted, has []string) []string {
-	return slices.DeleteFunc(slices.Clone(wanted), func(flag string) bool { return slices.Contains(has, flag) })
+	return slices.DeleteFunc(slices.Clone(wanted), func(flag string) bool { return flag == "evtstrm" || slices.Contains(has, flag) })
 }
 
 // WithoutShadowStacks drops the shadow stack flag, for a pod that uses none. Support depends on the kernel's

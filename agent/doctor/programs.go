@@ -40,7 +40,7 @@ func checkCRIU(ctx context.Context, host Host, cfg Config) []Finding {
 			Cure: "criu check --all # lists what this kernel lacks; boot a kernel that has it",
 		}}
 	}
-	built := strings.FieldsFunc(out, func(r rune) bool { return r == '+' || r == '\n' }) // its Git ID lists its patches
+	built := patchesIn(out)
 	out, _ = host.Run(ctx, "criu", "--help")
 	patches := []string{"--lazy-pages-external", "--shmem-external", "--gate", "--skip-route-events", "--vmflags-dir", "--lazy-locked", "--lazy-pages-unlisted", "--forked-pages", "--sysv-external"} // each patch adds an option; see configs/criu
 	if slices.ContainsFunc(patches, func(option string) bool { return !strings.Contains(out, option) }) {
@@ -56,6 +56,11 @@ func checkCRIU(ctx context.Context, host Host, cfg Config) []Finding {
 		}}
 	}
 	return []Finding{{Check: "criu", Level: OK, Found: version + ", criu check passes, has drover's patches", Why: why}}
+}
+
+// patchesIn splits the output of criu --version, whose Git ID lists the patches.
+func patchesIn(version string) []string {
+	return strings.FieldsFunc(version, func(r rune) bool { return r == '+' || r == '\n' })
 }
 
 // requiredPrograms are the other programs that the agent starts.

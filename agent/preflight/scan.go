@@ -124,10 +124,11 @@ type scanner struct {
 	watches      []watch
 	counted      map[uint64]bool // tmpfs file systems already counted, by device
 	netns        string
-	events       bool // see Target.RouteEvents
-	scans        bool // the kernel has PAGEMAP_SCAN
-	reservations bool // see Target.Reservations
-	warnAtOnce   bool // see Target.WarnAtOnce
+	events       bool     // see Target.RouteEvents
+	scans        bool     // the kernel has PAGEMAP_SCAN
+	reservations bool     // see Target.Reservations
+	warnAtOnce   bool     // see Target.WarnAtOnce
+	armFeatures  []string // see Target.ARMFeatures
 	readsBacklog func() bool
 	kernel       *kernelstate.Reader // may be nil
 	landlocked   func(tid int) bool
@@ -157,7 +158,7 @@ func scanOnce(ctx context.Context, t Target) (*scanner, error) {
 		shmem: shmem, objects: map[object][]*process{}, ends: map[uint64]socketRef{}, counted: map[uint64]bool{},
 		netns: t.NetNS, events: t.RouteEvents, scans: t.PagemapScan, reservations: t.Reservations, readsBacklog: t.ReadsBacklog, warnAtOnce: t.WarnAtOnce,
 		uses: map[preserve.Kind][]*process{}, harmed: map[preserve.Finding][]finding{}, landlocked: t.Landlocked, kernel: t.Kernel, kept: t.Kept,
-		report: Report{Private: map[string]int64{}, HugePool: map[int64]int64{}},
+		armFeatures: t.ARMFeatures, report: Report{Private: map[string]int64{}, HugePool: map[int64]int64{}},
 	}
 	for _, c := range t.Containers {
 		opened, err := sc.openContainer(c)
@@ -175,7 +176,7 @@ func scanOnce(ctx context.Context, t Target) (*scanner, error) {
 			if err := ctx.Err(); err != nil {
 				return nil, err
 			}
-			for _, check := range []func(*process) error{sc.checkTask, sc.checkCPUTime, sc.checkSettings, sc.checkNamespaces, sc.checkDescriptors, sc.checkMappings} {
+			for _, check := range []func(*process) error{sc.checkTask, sc.checkCPUTime, sc.checkSettings, sc.checkNamespaces, sc.checkDescriptors, sc.checkMappings, sc.checkARM} {
 				if err := check(p); err != nil && !isGone(err) {
 					return nil, fmt.Errorf("container %s: %s: %w", c.Name, p.name, err)
 				}

@@ -17,6 +17,8 @@ type Target struct {
 	RouteEvents bool
 	// PagemapScan means that the kernel has PAGEMAP_SCAN, which finds a process's present pages quickly.
 	PagemapScan bool
+	// ARMFeatures are the CPU's features on arm64, as in /proc/cpuinfo.
+	ARMFeatures []string
 	// Reservations requests [Report.Reservation]. For a process with reservations, that costs about 10 ms per GiB in use.
 	Reservations bool
 	// ReadsBacklog reports whether a dump can save connections that are not accepted yet. If nil, it can't.

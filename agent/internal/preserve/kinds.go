@@ -3,6 +3,7 @@ package preserve
 // A kind's name travels between agents and is stored in checkpoints, so it never changes.
 const (
 	AcceptQueues       Kind = "accept-queues"
+	BranchTargets      Kind = "branch-targets"
 	ClosingConnections Kind = "closing-connections"
 	EventDescriptors   Kind = "event-descriptors"
 	InodeNumbers       Kind = "inode-numbers"
@@ -18,6 +19,7 @@ const (
 	ProcessSettings    Kind = "process-settings"
 	RemappedPorts      Kind = "remapped-ports"
 	ReplacedMounts     Kind = "replaced-mount"
+	ScalableVectors    Kind = "scalable-vectors"
 	SemaphoreUndo      Kind = "semaphore-undo"
 	SidecarSockets     Kind = "sidecar-sockets"
 	SocketPaths        Kind = "socket-paths"
@@ -38,6 +40,10 @@ func rules() []rule {
 		{
 			kind: AcceptQueues, patch: "unix-sockets", modules: "the current drover, drover-criu, and Linux 6.9 or newer with BTF", refuse: true,
 			what: "connections from other hosts that wait to be accepted", effect: "they would be reset",
+		},
+		{
+			kind: BranchTargets, patch: "branch-protection", arch: "arm64", refuse: true,
+			what: "the CPU's branch target checks (BTI)", effect: "it would lose that protection, or crash",
 		},
 		{
 			kind: ClosingConnections, modules: "the kernel modules sch_ingress, cls_u32, act_mirred, nf_tables and nft_dup_netdev",
@@ -69,6 +75,10 @@ func rules() []rule {
 		},
 		{kind: RemappedPorts, what: "connections to which its node has given another source port", effect: "they are reset", target: true},
 		{kind: ReplacedMounts, harms: true, what: "a subPath mount whose source was replaced", effect: "it shows another file"},
+		{
+			kind: ScalableVectors, patch: "wide-vectors", arch: "arm64", refuse: true,
+			what: "SVE registers", effect: "it could go on with wrong data",
+		},
 		{
 			kind: SemaphoreUndo, patch: "process-settings", harms: true,
 			what: "System V semaphores in use", effect: "SEM_UNDO adjustments are lost, which can leave a lock taken forever",

@@ -2,6 +2,7 @@ package preserve
 
 import (
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 )
@@ -13,6 +14,7 @@ type Kind string
 type rule struct {
 	kind    Kind
 	patch   string // the patch in configs/criu that it needs, without ".patch"; "" if the agent alone keeps it
+	arch    string // the only architecture that has it, if any
 	modules string // the kernel modules that it needs, if any
 	what    string // completes "nginx (pid 7) has ..."
 	effect  string // what the program sees if the state is lost, such as "they are lost"
@@ -37,11 +39,11 @@ func supported(rules []rule, hasPatch func(name string) bool) Set {
 	return s
 }
 
-// Patches returns the CRIU patches that some kind needs, in alphabetical order.
+// Patches returns the CRIU patches that some kind needs on this architecture, in alphabetical order.
 func Patches() []string {
 	var names []string
 	for _, r := range rules() {
-		if r.patch != "" && !slices.Contains(names, r.patch) {
+		if r.patch != "" && (r.arch == "" || r.arch == runtime.GOARCH) && !slices.Contains(names, r.patch) {
 			names = append(names, r.patch)
 		}
 	}

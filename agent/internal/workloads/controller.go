@@ -10,6 +10,7 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/node/events"
+	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/internal/progress"
 	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
@@ -50,7 +51,9 @@ type Controller struct {
 	Readiness func() cluster.Readiness
 	Measurer  *cluster.Measurer
 	Events    *events.Log
-	Log       *slog.Logger
+	// Unfit says, by architecture, why nodes can't get a pod's images. It may wait for a registry.
+	Unfit func(ctx context.Context, v state.View, m *pod.Manifest) map[string]string
+	Log   *slog.Logger
 
 	reports *reports
 }

@@ -40,6 +40,7 @@ type simMesh struct {
 	sick    []string // the UIDs of pods that fail their probes
 	calls   int
 	fetches int
+	noImage map[string]string // by architecture
 }
 
 // simulate runs a test in virtual time.
@@ -73,7 +74,7 @@ func (m *simMesh) start() (stop func()) {
 	ctx, cancel := context.WithCancel(m.t.Context())
 	tasks := task.NewGroup(ctx)
 	for _, n := range m.View().Nodes() {
-		tasks.Go((&Controller{Node: n.Name, State: m, Nodes: m, Readiness: m.readiness, reports: new(reports), Log: slog.New(slog.DiscardHandler)}).Run)
+		tasks.Go((&Controller{Node: n.Name, State: m, Nodes: m, Readiness: m.readiness, Unfit: m.unfit, reports: new(reports), Log: slog.New(slog.DiscardHandler)}).Run)
 	}
 	tasks.Go(func(ctx context.Context) {
 		for task.Sleep(ctx, 3*time.Second) {
@@ -115,6 +116,13 @@ func (m *simMesh) Leader() (name string) {
 func (m *simMesh) readiness() (ready cluster.Readiness) {
 	m.locked(func() { ready = agenttest.Away(m.down...); m.calls++ })
 	return ready
+}
+
+// unfit takes as long as a fetch.
+func (m *simMesh) unfit(ctx context.Context, _ state.View, _ *pod.Manifest) (why map[string]string) {
+	task.Sleep(ctx, m.delay)
+	m.locked(func() { why = m.noImage })
+	return why
 }
 
 func (m *simMesh) cutOff(nodes ...string) { m.locked(func() { m.down = nodes }) }

@@ -22,6 +22,8 @@ const (
 	// scanInterval is the shortest time between two scans of all Pod objects.
 	scanInterval = 200 * time.Millisecond
 	firstRetry   = 2 * time.Second
+	// inspectInterval is how soon a waiting pod notices an image for another architecture.
+	inspectInterval = 5 * time.Second
 )
 
 // An attempt is the work on one version of a Pod object.
@@ -35,6 +37,9 @@ type attempt struct {
 	err      error // of that step; its goroutine sets it
 	failures int
 	retry    time.Time
+
+	noImage   map[string]string // the result of the latest inspection; its goroutine sets it
+	inspected time.Time
 }
 
 // placer is the pod controller. Only the goroutine of run uses its fields. Its maps are keyed by the pod's name.
@@ -137,7 +142,7 @@ func (p *placer) work(ctx context.Context, v state.View, ready cluster.Readiness
 		assumed = assumed.WithPod(planned)
 	}
 	var statuses []state.StatusChange
-	measured, fresh := p.Measurer.Cached(), false
+	measured, fresh, mixed := p.Measurer.Cached(), false, len(v.Architectures()) > 1
 	for ; len(p.queue) > 0 && len(p.running) < maxRunning; p.queue = p.queue[1:] {
 		o, ok := v.Object(p.queue[0])
 		name := o.QualifiedName()
@@ -149,7 +154,14 @@ func (p *placer) work(ctx context.Context, v state.View, ready cluster.Readiness
 			continue
 		}
 		a := p.attempt(o)
-		in := placement{object: o, manifest: a.manifest, view: v, assumed: assumed, ready: ready, measurer: p.Measurer, measured: measured, prepared: p.reserved[name].Node}
+		if _, placed := p.reserved[name]; mixed && !placed && a.wantsInspection() {
+			p.start(ctx, a, step{verb: inspect})
+			continue
+		}
+		in := placement{
+			object: o, manifest: a.manifest, view: v, assumed: assumed, ready: ready, measurer: p.Measurer, measured: measured, noImage: a.noImage,
+			prepared: p.reserved[name].Node,
+		}
 		s := a.next(in)
 		if s.verb == create && !fresh && a.manifest.NodeName() == "" { // pods that only wait must not keep the nodes busy
 			measured, fresh = p.Measurer.Fresh(ctx), true
@@ -195,6 +207,11 @@ func (p *placer) attempt(o state.Object) *attempt {
 	return a
 }
 
+// wantsInspection is false for a pod that names its node: that node knows best what it can get.
+func (a *attempt) wantsInspection() bool {
+	return a.invalid == nil && a.manifest.NodeName() == "" && time.Since(a.inspected) > inspectInterval && time.Now().After(a.retry)
+}
+
 func (a *attempt) next(p placement) step {
 	switch {
 	case a.invalid != nil:
@@ -211,7 +228,11 @@ func (p *placer) start(ctx context.Context, a *attempt, s step) {
 	p.running[a.object.QualifiedName()] = a
 	go func() {
 		defer cancel()
-		a.err = p.execute(ctx, a.object, a.manifest, s)
+		if s.verb == inspect {
+			a.noImage, a.inspected, a.err = p.Unfit(ctx, p.State.View(), a.manifest), time.Now(), nil
+		} else {
+			a.err = p.execute(ctx, a.object, a.manifest, s)
+		}
 		p.done <- a
 		p.ended.Notify()
 	}()
@@ -250,7 +271,7 @@ func (c *Controller) execute(ctx context.Context, o state.Object, m *pod.Manifes
 			return nil // it changed while the images were fetched, so decide again
 		}
 		return c.remove(ctx, s.old, state.ReplacePod{Name: s.old.Name, UID: s.old.UID, Object: o.Version()}, "Replacing", "its manifest has changed")
-	case wait, create:
+	case wait, create, inspect:
 	}
 	return nil
 }

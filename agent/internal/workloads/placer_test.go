@@ -29,6 +29,24 @@ func TestAReplacedPodKeepsItsNodeAddressAndVolume(t *testing.T) {
 	})
 }
 
+func TestPodsAvoidArchitecturesWithoutTheirImage(t *testing.T) {
+	simulate(t, func(t *testing.T, m *simMesh) {
+		for _, n := range m.View().Nodes() {
+			n.Arch = map[bool]string{true: "arm64", false: "amd64"}[n.Name == "nyc"]
+			m.must(state.RegisterNode{Node: n})
+		}
+		m.locked(func() { m.noImage = map[string]string{"amd64": "no image for amd64"} })
+		m.apply(state.ObjectDeployment, "web", "replicas: 3,"+templated(runs("v1")))
+		require.Equal(t, []string{"nyc", "nyc", "nyc"}, m.each(func(p state.Pod) string { return p.Node }))
+
+		m.must(state.CordonNode{Name: "nyc", Cordoned: true})
+		require.Contains(t, m.apply(state.ObjectPod, "db", runs("v1")).Reason, "no image for amd64")
+		m.locked(func() { m.noImage = nil })
+		m.pass(time.Minute)
+		require.NotEmpty(t, m.pod("db").Node, "it notices a new image")
+	})
+}
+
 func TestOnlyAVolumeKeepsAReplacementOnACordonedNode(t *testing.T) {
 	for spec, stays := range map[string]bool{"": false, "nodeName: fra": false, claim: true} {
 		simulate(t, func(t *testing.T, m *simMesh) {

@@ -18,6 +18,7 @@ const (
 	create       // on node
 	replace      // fetch the images to node, then remove the old pod; a create follows
 	update       // tie the old pod to the object without a restart
+	inspect      // find out for which architectures its images exist
 	evict        // remove a finished pod of a Job to make room
 )
 
@@ -38,7 +39,8 @@ type placement struct {
 	ready    cluster.Readiness
 	measurer *cluster.Measurer
 	measured state.Measurements
-	prepared string // the node that has fetched the images for a replacement, or ""
+	noImage  map[string]string // see [state.Request]
+	prepared string            // the node that has fetched the images for a replacement, or ""
 }
 
 func (p placement) next() step {
@@ -133,6 +135,7 @@ func (p placement) schedule(s step, preferred string) step {
 	}
 	v := p.assumed.WithoutPod(p.object.QualifiedName())
 	r := state.Request{Needs: p.manifest.Needs(), Manifest: p.object.Manifest, To: preferred, Ready: p.measurer.ForArrivals(p.ready), Measured: p.measured}
+	r.NoImage = p.noImage
 	if p.object.Owner.Kind == state.ObjectDaemonSet {
 		r.Open, r.Needs.Daemon = p.manifest.NodeName(), true
 	} else if s.verb == create && preferred == p.volumeNode() {

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -69,9 +70,34 @@ func Unschedulable(what string, v state.View, r state.Request, d state.Decision)
 		e.Code = api.Unavailable
 	}
 	if r.Pod != nil {
-		e.Cure = "see drover pod explain " + r.Pod.Name
+		e.Cure = cmp.Or(acrossArchitectures(v, *r.Pod, d), "see drover pod explain "+r.Pod.Name)
 	}
 	return e
+}
+
+// acrossArchitectures says how a pod's files can reach the candidates, if all of them have another architecture. Otherwise it
+// returns "".
+func acrossArchitectures(v state.View, p state.Pod, d state.Decision) string {
+	from, _ := v.Node(p.Node)
+	var to string
+	for _, f := range d.Nodes {
+		if n, _ := v.Node(f.Node); f.Node != p.Node {
+			if n.Arch == from.Arch || n.Arch == "" || from.Arch == "" {
+				return ""
+			}
+			to = cmp.Or(to, f.Node)
+		}
+	}
+	switch {
+	case to == "" || p.Kubernetes != nil:
+		return ""
+	case len(p.Needs.Volumes) == 0:
+		return fmt.Sprintf("a pod can't change its architecture; to keep its files, save them with drover cp %s:PATH DIR, "+
+			"replace the pod with one on %s, and copy them back", p.Name, to)
+	}
+	return fmt.Sprintf("a pod can't change its architecture; to keep its files, run drover pod stop %[1]s, and drover volume export %[2]s FILE "+
+		"for each volume; remove the pod and its volumes; then run drover volume import %[2]s FILE --node %[3]s, and start a new pod",
+		p.Name, p.Needs.Volumes[0], to)
 }
 
 // Explanation converts a scheduling decision to its API form.

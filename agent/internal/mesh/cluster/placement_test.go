@@ -30,6 +30,22 @@ func TestChooseTarget(t *testing.T) {
 	}
 }
 
+func TestARefusalAcrossArchitecturesSaysHowToKeepTheFiles(t *testing.T) {
+	mesh := &agenttest.Instant{Machine: state.New()}
+	for name, arch := range map[string]string{"ams": "amd64", "fra": "amd64", "pi": "arm64"} {
+		mesh.Commit(t, state.RegisterNode{Node: state.Node{Name: name, Site: name, Arch: arch}})
+	}
+	cure := func(p state.Pod, to string) string {
+		_, err := new(Measurer).ChooseTarget(t.Context(), mesh.View(), p, to, func(string) string { return "it does not answer" })
+		return api.AsError(err).Cure
+	}
+	p := state.Pod{Name: "db", Node: "ams"}
+	require.Equal(t, "see drover pod explain db", cure(p, "fra"))
+	require.Contains(t, cure(p, "pi"), "drover cp db:PATH")
+	p.Needs.Volumes = []string{"data"}
+	require.Contains(t, cure(p, "pi"), "drover volume import data FILE --node pi")
+}
+
 func TestUnschedulable(t *testing.T) {
 	v, _ := agenttest.Placed(t)
 	pod, _ := v.Pod("redis")

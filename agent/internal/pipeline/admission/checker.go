@@ -201,15 +201,24 @@ func (out *findings) kernel(from, here migrate.HostFacts) {
 // cpu compares the CPUs. Programs detect CPU features only once, at startup.
 func (out *findings) cpu(ctx context.Context, from, here migrate.HostFacts) {
 	const fix = "choose a node whose CPU has these features; give virtual machines the same CPU model"
-	if from.Arch != here.Arch {
+	if from.Arch != here.Arch || from.PageSize != here.PageSize {
 		return // kernel has reported it
 	}
+	out.signatures(from, here)
 	if missing := criu.MissingFlags(from.CPUFlags, here.CPUFlags); len(missing) > 0 {
 		out.refuse(fix, "its CPU lacks features that the pod's programs may use: %s", strings.Join(missing, " "))
 		return
 	}
 	if err := criu.CheckCPU(ctx, "", from.CPU); err != nil {
 		out.refuse(fix, "its CPU differs in features that the pod's programs may use: %v", err)
+	}
+}
+
+// signatures refuses a pod whose return addresses are unsigned, if this node would check them.
+func (out *findings) signatures(from, here migrate.HostFacts) {
+	const signs = "paca"
+	if slices.Contains(here.CPUFlags, signs) && !slices.Contains(from.CPUFlags, signs) && !here.Preserves.Has(preserve.BranchTargets) {
+		out.refuse("install the current drover-criu there", "its CPU has pointer authentication, and its CRIU can't turn that off for a pod that started without it")
 	}
 }
 

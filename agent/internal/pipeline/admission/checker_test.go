@@ -10,6 +10,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/criu"
 	"github.com/drover-mesh/drover/agent/internal/node"
+	"github.com/drover-mesh/drover/agent/internal/preserve"
 	"github.com/drover-mesh/drover/agent/migrate"
 )
 
@@ -33,6 +34,17 @@ func hostFacts(t *testing.T) migrate.HostFacts {
 	return migrate.HostFacts{
 		Arch: "amd64", CPUFlags: flags, Kernel: "6.12.6", PageSize: os.Getpagesize(), CRIU: [3]int{4, 2, 1}, Runtime: "1.3.0", TimeNS: true,
 	}
+}
+
+func TestAnUnpatchedCRIUWouldCheckUnsignedPointers(t *testing.T) {
+	from, to := migrate.HostFacts{CPUFlags: []string{"fp"}}, migrate.HostFacts{CPUFlags: []string{"fp", "paca"}}
+	c := &findings{node: "fra"}
+	c.signatures(from, to)
+	require.Len(t, c.offer.Refusals, 1)
+	c.signatures(to, to)
+	to.Preserves = preserve.Set{preserve.BranchTargets}
+	c.signatures(from, to)
+	require.Len(t, c.offer.Refusals, 1)
 }
 
 func TestCheckComparesHosts(t *testing.T) {

@@ -160,10 +160,10 @@ func outputCommitWarnings(p state.Pod) []string {
 
 // kernelNotes names the state that even a patched CRIU loses on this node.
 func (s *Source) kernelNotes(found preflight.Report) (lines []string) {
-	const fix = " (use Linux 6.1 or newer on amd64, with CONFIG_DEBUG_INFO_BTF)"
+	const fix = " (use Linux 6.1 or newer, with CONFIG_DEBUG_INFO_BTF)"
 	for _, use := range found.Uses {
 		switch {
-		case use.Kind == preserve.Waits && (s.Kernel == nil || runtime.GOARCH != "amd64"):
+		case use.Kind == preserve.Waits && s.Kernel == nil:
 			lines = append(lines, use.Who+" has sleeping calls whose deadlines "+s.Node.Name+" can't read: they end late or fail with EINTR"+fix)
 		case use.Kind == preserve.SocketState && s.Kernel == nil:
 			lines = append(lines, use.Who+" has sockets whose pending errors "+s.Node.Name+" can't read: if there are any, they are lost"+fix)
@@ -181,6 +181,11 @@ func (s *Source) scan(ctx context.Context, c driver.Layout, t preflight.Target) 
 	t.NetNS, t.RouteEvents, t.PagemapScan = c.NetNS, features.RouteEvents, features.PagemapScan
 	t.ReadsBacklog = func() bool { return s.Backlog.Check() == nil }
 	t.Landlocked, t.Kernel = s.Landlocked, s.Kernel
+	if runtime.GOARCH == "arm64" {
+		if t.ARMFeatures, err = criu.CPUFlags(); err != nil {
+			return preflight.Report{}, err
+		}
+	}
 	for _, one := range c.Containers {
 		t.Containers = append(t.Containers, preflight.Container{
 			Name: one.Name, Init: one.Pid, Cgroups: []string{one.Cgroup.Path()}, Mounts: slices.Collect(maps.Keys(one.External)),

@@ -177,7 +177,8 @@ func (h *Nodes) Explain(ctx context.Context, name string, manifest []byte, to st
 	if manifest, err = m.MarshalJSON(); err != nil {
 		return api.Explanation{}, err
 	}
-	return h.explain(ctx, state.Pod{Name: m.Name()}, state.Request{Needs: m.Needs(), Manifest: manifest, To: to})
+	r := state.Request{Needs: m.Needs(), Manifest: manifest, To: to, NoImage: h.Pods.Unfit(ctx, h.State.View(), m, to)}
+	return h.explain(ctx, state.Pod{Name: m.Name()}, r)
 }
 
 func (h *Nodes) explain(ctx context.Context, p state.Pod, r state.Request) (api.Explanation, error) {

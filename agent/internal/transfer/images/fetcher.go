@@ -36,6 +36,7 @@ type Fetcher struct {
 
 	mu         sync.Mutex
 	inProgress map[string]chan struct{} // by image name; closed when the fetch ends
+	offered    map[string]offers
 }
 
 // PullSecrets returns a pod's image pull secrets, each as Docker's config.json.
@@ -47,7 +48,7 @@ func NewFetcher(
 ) *Fetcher {
 	return &Fetcher{
 		node: node, Store: store, Peers: peers, mesh: mesh, trusts: trusts, pullSecrets: secrets, registries: registries, log: log,
-		inProgress: map[string]chan struct{}{},
+		inProgress: map[string]chan struct{}{}, offered: map[string]offers{},
 	}
 }
 

@@ -56,9 +56,8 @@ func (f *Fetcher) credentials(ctx context.Context, name oci.Name, p PullRequest)
 // tryPull asks the mirrors of the image's registry in order, and then the registry.
 func (f *Fetcher) tryPull(ctx context.Context, p PullRequest) (volumes.Image, error) {
 	var failures string
-	for _, mirror := range f.registries.Mirrors[p.Name.Registry] {
-		source, mirrored := p.Name, p
-		source.Registry, source.Repository, _ = strings.Cut(mirror+"/"+p.Name.Repository, "/")
+	for i, source := range f.mirrorsOf(p.Name) {
+		mirror, mirrored := f.registries.Mirrors[p.Name.Registry][i], p
 		mirrored.Credentials, mirrored.Insecure = nil, false // those are meant for the origin
 		image, err := f.pullFrom(ctx, source, mirrored)
 		if err == nil || ctx.Err() != nil {
@@ -74,20 +73,35 @@ func (f *Fetcher) tryPull(ctx context.Context, p PullRequest) (volumes.Image, er
 	return image, nil
 }
 
+// mirrorsOf returns the names of an image at the mirrors of its registry.
+func (f *Fetcher) mirrorsOf(name oci.Name) (names []oci.Name) {
+	for _, mirror := range f.registries.Mirrors[name.Registry] {
+		source := name
+		source.Registry, source.Repository, _ = strings.Cut(mirror+"/"+name.Repository, "/")
+		names = append(names, source)
+	}
+	return names
+}
+
+// open connects to the registry that knows an image as source.
+func (f *Fetcher) open(ctx context.Context, source oci.Name, p PullRequest) (*registry.Remote, error) {
+	credentials, err := f.credentials(ctx, source, p)
+	if err != nil {
+		return nil, err
+	}
+	return registry.Open(ctx, source, registry.Options{Insecure: p.Insecure || f.registries.IsInsecure(source.Registry), Credentials: credentials})
+}
+
 // pullFrom fetches the image that a registry knows as source, and stores it under the request's name.
 func (f *Fetcher) pullFrom(ctx context.Context, source oci.Name, p PullRequest) (volumes.Image, error) {
 	platform, err := oci.ParsePlatform(p.Platform)
 	if err != nil {
 		return volumes.Image{}, err
 	}
-	options := registry.Options{Insecure: p.Insecure || f.registries.IsInsecure(source.Registry)}
-	if options.Credentials, err = f.credentials(ctx, source, p); err != nil {
-		return volumes.Image{}, err
-	}
 	if p.build != nil { // the registry's tag may have moved on
 		source.Tag, source.Digest = "", p.build.Manifest
 	}
-	remote, err := registry.Open(ctx, source, options)
+	remote, err := f.open(ctx, source, p)
 	if err != nil {
 		return volumes.Image{}, err
 	}

@@ -68,11 +68,20 @@ func (h *Pods) PlacePod(ctx context.Context, manifest []byte, node string) (stri
 		return "", err
 	}
 	r := state.Request{Needs: m.Needs(), Manifest: manifest, To: cmp.Or(node, m.NodeName()), Ready: h.Readiness()}
+	r.NoImage = h.Unfit(ctx, v, m, r.To)
 	d := h.Measurer.Schedule(ctx, v, &r)
 	if d.Node == "" {
 		return "", cluster.Unschedulable(what, v, r, d)
 	}
 	return d.Node, nil
+}
+
+// Unfit says, by architecture, why nodes can't get the images of a new pod. If to names a node, that one knows best what it can get.
+func (h *Pods) Unfit(ctx context.Context, v state.View, m *pod.Manifest, to string) map[string]string {
+	if _, named := v.Node(to); named || len(v.Architectures()) < 2 {
+		return nil
+	}
+	return h.Supervisor.Images.Unfit(ctx, v, m)
 }
 
 // ParseManifest parses a manifest. Its error names each invalid field.
