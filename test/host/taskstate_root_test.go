@@ -10,7 +10,7 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 )
 
-// The three scripts share a pod because that is faster. The checkpoint shows that a dump leaves the original unharmed, and the
+// The scripts share a pod because that is faster. The checkpoint shows that a dump leaves the original unharmed, and the
 // second move that a restored pod can be dumped like any other.
 func TestSocketsTerminalsAndEventsAreKept(t *testing.T) {
 	m := begin(t)
@@ -28,6 +28,7 @@ spec:
     securityContext: {capabilities: {add: [NET_RAW, NET_ADMIN]}}
   - {name: terminals, image: python, command: [python3, -B, /scripts/terminals.py]}
   - {name: events, image: python, command: [python3, -B, /scripts/events.py]}
+  - {name: interrupts, image: python, command: [python3, -B, /scripts/interrupts.py]}
 `))
 	s.checkpoint()
 	report := s.move("fra", api.MoveOptions{})

@@ -19,19 +19,17 @@ const (
 	secondVersion = "v0.1.1"
 )
 
-// packCargo makes what the guests find as their second disk: a tar with old.deb, and what fill adds.
-func packCargo(ctx context.Context, dir string, fill func(ctx context.Context, dir string) error) (string, error) {
-	content := filepath.Join(dir, "cargo")
-	if err := os.MkdirAll(content, 0o700); err != nil {
+// packCargo makes what a guest finds as its second disk, unless that exists: a tar of what fill puts into the directory.
+func packCargo(ctx context.Context, content string, fill func(ctx context.Context, dir string) error) (string, error) {
+	cargo := content + ".tar"
+	if err := os.Mkdir(content, 0o700); errors.Is(err, os.ErrExist) {
+		return cargo, nil
+	} else if err != nil {
 		return "", err
-	}
-	if err := pack(ctx, content, "old.deb", firstVersion); err != nil {
-		return "", fmt.Errorf("packing %s: %w", firstVersion, err)
 	}
 	if err := fill(ctx, content); err != nil {
 		return "", err
 	}
-	cargo := filepath.Join(dir, "cargo.tar")
 	return cargo, run(ctx, "tar", "--create", "--file", cargo, "--directory", content, ".")
 }
 

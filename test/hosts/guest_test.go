@@ -27,6 +27,7 @@ type guest struct {
 	name    string
 	slot    int    // 1 or 2: the end of the link between the two guests, and the last byte of its address
 	cpu     string // QEMU's name of its CPU
+	kernel  string // the suffix of its kernel's files in the image
 	image   image
 	disk    string // what a fresh boot copies
 	dir     string // for its disk, its console and its sockets
@@ -84,7 +85,7 @@ func (g *guest) start() error {
 		return err
 	}
 	cmd := exec.Command(command[0], command[1:]...)
-	cmd.Env = append(os.Environ(), "QEMU_MODULE_DIR="+filepath.Join(qemuLibraries(filepath.Dir(g.image.dir)), "qemu"))
+	cmd.Env = append(os.Environ(), "QEMU_MODULE_DIR="+filepath.Join(g.qemu(), "lib", machine()+"-linux-gnu/qemu"))
 	if g.tap != nil {
 		cmd.ExtraFiles = []*os.File{g.tap}
 	}
@@ -119,8 +120,9 @@ func spawn(cmd *exec.Cmd, log string) (chan struct{}, error) {
 // link is the socket of one end of the network between the guests.
 func (g *guest) link(slot int) string { return filepath.Join(g.dir, fmt.Sprintf("link%d", slot)) }
 
-func qemuLibraries(cache string) string {
-	return filepath.Join(cache, "qemu/usr/lib", machine()+"-linux-gnu")
+// qemu is the /usr of its emulator.
+func (g *guest) qemu() string {
+	return filepath.Join(filepath.Dir(g.image.dir), map[string]string{"amd64": "qemu", "arm64": "qemu-arm64"}[g.image.arch], "usr")
 }
 
 // machine is Debian's name of the architecture in paths.
@@ -128,14 +130,18 @@ func machine() string { return map[string]string{"amd64": "x86_64"}[runtime.GOAR
 
 // command starts QEMU with the libraries that it was built for, by their own loader.
 func (g *guest) command() ([]string, error) {
-	cache := filepath.Dir(g.image.dir)
-	libraries, usr := qemuLibraries(cache), filepath.Join(cache, "qemu/usr")
+	usr := g.qemu()
+	libraries := filepath.Join(usr, "lib", machine()+"-linux-gnu")
+	system, board, console := "x86_64", "q35", "ttyS0"
+	if g.image.arch == "arm64" {
+		system, board, console = "aarch64", "virt", "ttyAMA0"
+	}
 	loaders, err := filepath.Glob(filepath.Join(libraries, "ld-linux-*.so.*"))
 	if err != nil || len(loaders) != 1 {
-		return nil, fmt.Errorf("QEMU is not in %s: run make test-hosts", cache)
+		return nil, fmt.Errorf("QEMU is not in %s: run make test-hosts or make test-arm64", usr)
 	}
 	kernel := []string{
-		"console=ttyS0", "quiet", "net.ifnames=0", "mitigations=off", "systemd.hostname=" + g.name, "systemd.show_status=0",
+		"console=" + console, "quiet", "net.ifnames=0", "mitigations=off", "systemd.hostname=" + g.name, "systemd.show_status=0",
 	}
 	disk := func(file, more string) string { return "file=" + file + ",format=raw,if=virtio" + more }
 	var own []string
@@ -151,16 +157,16 @@ func (g *guest) command() ([]string, error) {
 		own = []string{"-m", "2048", "-netdev", "tap,id=peer,fd=3"}
 	}
 	return slices.Concat(
-		[]string{loaders[0], "--library-path", libraries, filepath.Join(usr, "bin/qemu-system-"+machine())},
+		[]string{loaders[0], "--library-path", libraries, filepath.Join(usr, "bin/qemu-system-"+system)},
 		[]string{"-L", filepath.Join(usr, "share/qemu"), "-L", filepath.Join(usr, "share/seabios")},
-		[]string{"-machine", "q35,accel=tcg", "-cpu", g.cpu, "-smp", "1"},
+		[]string{"-machine", board + ",accel=tcg", "-cpu", g.cpu, "-smp", "1"},
 		[]string{"-nodefaults", "-no-reboot", "-display", "none", "-device", "virtio-rng-pci"},
-		[]string{"-kernel", g.image.file("vmlinuz"), "-initrd", g.image.file("initrd"), "-append", strings.Join(kernel, " ")},
+		[]string{"-kernel", g.image.file("vmlinuz" + g.kernel), "-initrd", g.image.file("initrd" + g.kernel), "-append", strings.Join(kernel, " ")},
 		[]string{"-drive", disk(g.file("disk"), ",cache=unsafe")},
 		own,
 		[]string{"-netdev", fmt.Sprintf("user,id=us,restrict=on,hostfwd=tcp:127.0.0.1:%d-:22", g.ssh)},
-		[]string{"-device", fmt.Sprintf("virtio-net-pci,netdev=us,mac=52:54:00:00:00:0%d", g.slot)},
-		[]string{"-device", fmt.Sprintf("virtio-net-pci,netdev=peer,id=data,mac=52:54:00:00:01:0%d", g.slot)},
+		[]string{"-device", fmt.Sprintf("virtio-net-pci,romfile=,netdev=us,mac=52:54:00:00:00:0%d", g.slot)},
+		[]string{"-device", fmt.Sprintf("virtio-net-pci,romfile=,netdev=peer,id=data,mac=52:54:00:00:01:0%d", g.slot)},
 		[]string{"-monitor", "unix:" + g.file("monitor") + ",server=on,wait=off", "-serial", "file:" + g.file("console")},
 	), nil
 }

@@ -16,6 +16,7 @@ func TestHosts(t *testing.T) {
 		{"join both into a mesh", w.join},
 		{"the kernel tells of mappings and of writes", w.askKernel},
 		{"move a large file that is written", w.moveTable},
+		{"writes to memory are tracked", w.trackWrites},
 		{"run a pod, with a client connected", w.runPod},
 		{"move it there", func(t *testing.T) { w.move(t, w.h1, w.h2) }},
 		{"move it back", func(t *testing.T) { w.move(t, w.h2, w.h1) }},

@@ -21,16 +21,17 @@ const suite = "trixie"
 // staleAfter is when a cached image is built anew, so that updates of its packages arrive.
 const staleAfter = 7 * 24 * time.Hour
 
-// kind is a kind of guest, and the file in which image.sh leaves its root file system.
-type kind struct{ name, root string }
+// kind is a kind of guest, the file in which image.sh leaves its root file system, and its architecture.
+type kind struct{ name, root, arch string }
 
 var (
-	plainHost      = kind{"host", "disk.img"}
-	kubernetesNode = kind{"node", "root.tar"}
+	plainHost      = kind{"host", "disk.img", "amd64"}
+	armHost        = kind{"arm64", "disk.img", "arm64"}
+	kubernetesNode = kind{"node", "root.tar", "amd64"}
 )
 
 // image is what guests boot from: a root file system, vmlinuz, initrd, and key to log in with.
-type image struct{ dir string }
+type image struct{ dir, arch string }
 
 func (i image) file(name string) string { return filepath.Join(i.dir, name) }
 
@@ -57,7 +58,7 @@ func makeImage(ctx context.Context, k kind) (image, error) {
 		return image{}, err
 	}
 	sum := sha256.Sum256(recipe)
-	i := image{filepath.Join(cache, fmt.Sprintf("%s-%s-%x", suite, k.name, sum[:4]))}
+	i := image{filepath.Join(cache, fmt.Sprintf("%s-%s-%x", suite, k.name, sum[:4])), k.arch}
 	lock, err := os.OpenFile(i.dir+".lock", os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return image{}, err
@@ -74,6 +75,7 @@ func makeImage(ctx context.Context, k kind) (image, error) {
 		return image{}, fmt.Errorf("asking for a Debian mirror: %w", err)
 	}
 	build := exec.CommandContext(ctx, "./image.sh", suite, i.dir, strings.TrimSpace(string(mirror)), k.name)
+	build.SysProcAttr = &unix.SysProcAttr{Unshareflags: unix.CLONE_NEWNS} // for binfmt_misc
 	if out, err := build.CombinedOutput(); err != nil {
 		return image{}, fmt.Errorf("building an image of %s: %w: %s", suite, err, out)
 	}

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -38,23 +39,43 @@ func say(format string, args ...any) {
 	fmt.Printf("%4.0f s  %s\n", time.Since(began).Seconds(), fmt.Sprintf(format, args...))
 }
 
-// newWorld boots two guests. fill adds what the test needs to their cargo.
+// model is the machine that a guest emulates.
+type model struct {
+	kind        kind
+	cpu, kernel string // see [guest]
+}
+
+// newWorld boots two amd64 guests. fill adds what the test needs to their cargo, besides old.deb.
 func newWorld(t *testing.T, fill func(ctx context.Context, dir string) error) *world {
+	t.Helper()
+	m := model{kind: plainHost, cpu: full}
+	return newWorldOf(t, m, m, func(ctx context.Context, dir string) error {
+		if err := pack(ctx, dir, "old.deb", firstVersion); err != nil {
+			return fmt.Errorf("packing %s: %w", firstVersion, err)
+		}
+		return fill(ctx, dir)
+	})
+}
+
+// newWorldOf boots two guests. fill makes the cargo for each architecture, in a directory of that name.
+func newWorldOf(t *testing.T, first, second model, fill func(ctx context.Context, dir string) error) *world {
 	t.Helper()
 	require.Zero(t, os.Geteuid(), "needs root, to build an image: run make test-hosts")
 	dir, err := os.MkdirTemp("", "drover-hosts-")
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, os.RemoveAll(dir)) })
-	image, err := makeImage(t.Context(), plainHost)
-	require.NoError(t, err)
-	say("image of %s in %s", suite, image.dir)
-	cargo, err := packCargo(t.Context(), dir, fill)
-	require.NoError(t, err)
-	say("packages built")
 	w := &world{}
 	for slot, g := range []**guest{&w.h1, &w.h2} {
-		*g = &guest{name: fmt.Sprintf("h%d", slot+1), slot: slot + 1, cpu: full, image: image, disk: image.file(plainHost.root), dir: dir, cargo: cargo}
+		m := []model{first, second}[slot]
+		image, err := makeImage(t.Context(), m.kind)
+		require.NoError(t, err)
+		cargo, err := packCargo(t.Context(), filepath.Join(dir, m.kind.arch), fill)
+		require.NoError(t, err)
+		*g = &guest{
+			name: fmt.Sprintf("h%d", slot+1), slot: slot + 1, cpu: m.cpu, kernel: m.kernel, image: image, disk: image.file(m.kind.root), dir: dir, cargo: cargo,
+		}
 		t.Cleanup(func() { require.NoError(t, (*g).kill()) })
+		say("%s has the image in %s, and its packages", (*g).name, image.dir)
 	}
 	t.Cleanup(func() {
 		if t.Failed() {

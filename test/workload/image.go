@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -35,6 +36,11 @@ func Image(ctx context.Context, progress func(string), packages ...string) (path
 
 // TrixieImage is Image with the packages of Debian 13, whatever this host runs.
 func TrixieImage(ctx context.Context, progress func(string), packages ...string) (path string, err error) {
+	return ForeignImage(ctx, progress, runtime.GOARCH, packages...)
+}
+
+// ForeignImage is TrixieImage for amd64 or arm64.
+func ForeignImage(ctx context.Context, progress func(string), arch string, packages ...string) (path string, err error) {
 	keyring := "/usr/share/keyrings/debian-archive-keyring.gpg"
 	if _, err := os.Stat(keyring); err != nil { // Ubuntu has the package, but does not install it
 		dir, err := os.MkdirTemp("", "drover-keyring-")
@@ -49,14 +55,18 @@ func TrixieImage(ctx context.Context, progress func(string), packages ...string)
 		}
 	}
 	// base-files has the links /bin and /lib64, without which no program starts.
-	return release{codename: "trixie", components: "main"}.image(ctx, progress, packages, "--keyring="+keyring, "--include=base-files")
+	return release{codename: "trixie", components: "main", arch: arch}.image(ctx, progress, packages, "--keyring="+keyring, "--include=base-files")
 }
 
 func (r release) image(ctx context.Context, progress func(string), packages []string, options ...string) (path string, err error) {
 	if err := os.MkdirAll(cacheDir, 0o755); err != nil {
 		return "", err
 	}
-	sum := sha256.Sum256([]byte(strings.Join(packages, " ")))
+	key := strings.Join(packages, " ")
+	if r.arch != "" && r.arch != runtime.GOARCH {
+		key, options = key+" "+r.arch, append(options, "--architectures="+r.arch, "--skip=check/qemu")
+	}
+	sum := sha256.Sum256([]byte(key))
 	path = filepath.Join(cacheDir, fmt.Sprintf("%s-%s-%x.tar", r.codename, packages[0], sum[:4]))
 	unlock, err := lock(path + ".lock")
 	if err != nil {
@@ -82,7 +92,7 @@ func (r release) image(ctx context.Context, progress func(string), packages []st
 	return path, os.Rename(partial, path)
 }
 
-type release struct{ codename, components string }
+type release struct{ codename, components, arch string }
 
 func readRelease() (release, error) {
 	text, err := os.ReadFile("/etc/os-release")

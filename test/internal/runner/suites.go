@@ -49,6 +49,11 @@ func (t goTest) emulated() bool {
 		t.dir == "agent/criu" && t.constraint == otherPlatform && strings.Contains(t.function, "CPU")
 }
 
+// onARM64 reports whether the test needs emulated arm64 hosts.
+func (t goTest) onARM64() bool {
+	return t.constraint == "hosts" && strings.HasPrefix(t.function, "TestARM64")
+}
+
 // needsOneNetwork reports whether the test needs clusters that have the same pod network.
 func (t goTest) needsOneNetwork() bool {
 	return t.constraint == "kubernetes" && t.dir == kubernetesDir && strings.HasPrefix(t.function, "TestOneNetwork")
@@ -137,8 +142,11 @@ func suites(found []goTest) []*suite {
 		{name: "package", has: tagged("packaging"), flags: "-tags=packaging -timeout=45m"},
 		{
 			name: "hosts", needs: "deps-test-hosts build", flags: "-tags=hosts -timeout=170m",
-			has: func(t goTest) bool { return t.constraint == "hosts" && !t.emulated() && t.function != onEmulatedNodes },
+			has: func(t goTest) bool {
+				return t.constraint == "hosts" && !t.emulated() && t.function != onEmulatedNodes && !t.onARM64()
+			},
 		},
+		{name: "arm64", needs: "deps-test-arm64", flags: "-tags=hosts -timeout=170m", has: goTest.onARM64},
 		{
 			name: "kubernetes-hosts", needs: "deps-kubernetes-hosts kubernetes", flags: "-tags=hosts -timeout=170m",
 			has: func(t goTest) bool { return t.constraint == "hosts" && t.function == onEmulatedNodes },

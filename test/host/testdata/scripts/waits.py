@@ -8,6 +8,7 @@ import ctypes
 import errno
 import itertools
 import os
+import platform
 import select
 import signal
 import socket
@@ -19,7 +20,7 @@ from collections.abc import Callable
 import harness
 
 libc = ctypes.CDLL(None, use_errno=True)
-NANOSLEEP, PAUSE, FUTEX, CLOCK_NANOSLEEP = 35, 34, 202, 230
+NANOSLEEP, FUTEX, CLOCK_NANOSLEEP = (101, 98, 115) if platform.machine() == "aarch64" else (35, 202, 230)
 FUTEX_WAIT, FUTEX_WAIT_BITSET = 0, 9
 Wait = Callable[[float], int]
 
@@ -66,7 +67,7 @@ OTHERS: dict[str, Wait] = {
     "sigwaitinfo": sigwaitinfo,
     "semop": lambda _: libc.semop(libc.semget(0, 1, 0o600), struct.pack("Hhh", 0, -1, 0), 1),
     "recv with SO_RCVTIMEO": recv,
-    "pause": lambda _: libc.syscall(PAUSE),
+    "pause": lambda _: libc.pause(),
 }
 
 

@@ -1,0 +1,183 @@
+//go:build hosts
+
+package hosts
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/drover-mesh/drover/agent/api"
+)
+
+// The scripts of test/host check from inside a pod what a move keeps; see harness.py there.
+const hostTests = "../host/testdata"
+
+// packScripts writes PATH.tar, a root file system with Python and those scripts.
+func packScripts(ctx context.Context, python, path string) error {
+	const pack = `mkdir "$2"
+		tar --extract --file "$1" --directory "$2" --exclude=./usr/share --exclude={./dev/*,gconv,'*perl*',pydoc_data,'libdb-*','libstdc++*'}
+		cp -r "$3" "$2/scripts"
+		tar --create --file "$2.tar" --directory "$2" .
+		rm -r "$2"`
+	return run(ctx, "bash", "-efc", pack, "pack", python, path, hostTests+"/scripts")
+}
+
+// scriptPod is a pod that runs some of them. It starts on the first host.
+type scriptPod struct {
+	*testing.T
+	w      *world
+	name   string
+	pauses int
+}
+
+// scriptContainer returns a container that runs a script, with more fields.
+func scriptContainer(name, script, more string) string {
+	return fmt.Sprintf("{name: %s, image: python, command: [python3, -B, /scripts/%s.py], %s}", name, script, more)
+}
+
+func (w *world) script(t *testing.T, name string, containers ...string) *scriptPod {
+	t.Helper()
+	must(t, w.h1, "drover image inspect python >/dev/null 2>&1 || drover image load python /root/python.tar")
+	runManifest(t, w.h1, fmt.Sprintf(`{apiVersion: v1, kind: Pod, metadata: {name: %s}, spec: {restartPolicy: Never, terminationGracePeriodSeconds: 0, containers: [%s]}}`,
+		name, strings.Join(containers, ", ")))
+	return &scriptPod{T: t, w: w, name: name}
+}
+
+// find returns the pod, as its host sees it.
+func (s *scriptPod) find() (api.Pod, *guest) {
+	s.Helper()
+	g := s.w.h1
+	if ask[api.Pod](s.T, g, "drover pod get "+s.name).Node != g.name {
+		g = s.w.h2
+	}
+	return ask[api.Pod](s.T, g, "drover pod get "+s.name), g
+}
+
+// await waits until all containers have written a line, and returns their output. No check may have failed.
+func (s *scriptPod) await(line string) (output string) {
+	s.Helper()
+	p, g := s.find()
+	for _, c := range p.Containers {
+		var log string
+		eventually(s.T, c.Name+" writes "+line, func() error {
+			log = must(s.T, g, "sleep 1; drover pod logs "+s.name+" -c "+c.Name)
+			if !strings.Contains(log, line) && !strings.Contains(log, "FINISHED") {
+				return errors.New(log)
+			}
+			return nil
+		})
+		require.NotContains(s, log, "FAILED ", c.Name)
+		require.Contains(s, log, line, c.Name)
+		output += log
+	}
+	return output
+}
+
+// during runs a command in the scripts' next pause.
+func (s *scriptPod) during(command string) {
+	s.Helper()
+	s.pauses++
+	s.await(fmt.Sprint("PAUSED ", s.pauses))
+	must(s.T, s.w.h1, command)
+	p, g := s.find()
+	must(s.T, g, fmt.Sprintf("touch /proc/%d/root/dev/shm/resume-%d", p.Containers[0].PID, s.pauses))
+}
+
+func (s *scriptPod) checkpoint() {
+	s.Helper()
+	s.during("drover checkpoint create " + s.name + " --name passing; drover checkpoint rm passing")
+}
+
+func (s *scriptPod) move(to, mode string) {
+	s.Helper()
+	s.during("drover migrate " + s.name + " --downtime-budget 30s --to " + to + " --mode " + mode)
+}
+
+func (s *scriptPod) finish() {
+	s.Helper()
+	s.await("FINISHED")
+	must(s.T, s.w.h1, "drover pod rm "+s.name)
+}
+
+// timers returns when the kernel's timers expire, on the pod's monotonic clock.
+func (s *scriptPod) timers() (sorted []time.Duration) {
+	s.Helper()
+	p, g := s.find()
+	list := must(s.T, g, fmt.Sprintf("cat /proc/%d/timens_offsets /proc/timer_list", p.Containers[0].PID))
+	var seconds, nanoseconds time.Duration
+	_, err := fmt.Sscanf(list, "monotonic %d %d", &seconds, &nanoseconds)
+	require.NoError(s, err)
+	for _, at := range durations(s.T, `expires at (\d+)-`, list) {
+		sorted = append(sorted, at+seconds*time.Second+nanoseconds)
+	}
+	slices.Sort(sorted)
+	return sorted
+}
+
+func durations(t *testing.T, pattern, text string) (all []time.Duration) {
+	t.Helper()
+	for _, match := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
+		n, err := strconv.ParseInt(match[1], 10, 64)
+		require.NoError(t, err)
+		all = append(all, time.Duration(n))
+	}
+	return all
+}
+
+// keepWaits is TestSleepingCallsContinue of test/host.
+func (w *world) keepWaits(t *testing.T) {
+	s := w.script(t, "waits", scriptContainer("main", "waits", ""))
+	deadlines := durations(t, `DEADLINE (\d+)`, s.await("PAUSED 1"))
+	require.Len(t, deadlines, 14)
+	start := time.Now()
+	s.during("true")
+	s.checkpoint()
+	s.move("h2", "pre-copy")
+	s.checkpoint()
+	late := time.Since(start) // a wait that starts again in the last move ends later than this
+	s.move("h1", "post-copy")
+	s.await("FINISHED")
+	timers := s.timers()
+	for _, d := range deadlines {
+		i, _ := slices.BinarySearch(timers, d)
+		require.Less(t, i, len(timers))
+		require.Less(t, timers[i]-d, late/3, "the wait until %v", d)
+	}
+	s.finish()
+}
+
+// keepTaskState is TestSocketsTerminalsAndEventsAreKept of test/host.
+func (w *world) keepTaskState(t *testing.T) {
+	s := w.script(t, "task-state",
+		scriptContainer("sockets", "socket_state", "securityContext: {capabilities: {add: [NET_RAW, NET_ADMIN]}}"),
+		scriptContainer("terminals", "terminals", ""), scriptContainer("events", "events", ""), scriptContainer("interrupts", "interrupts", ""))
+	s.checkpoint()
+	s.move("h2", "pre-copy")
+	s.move("h1", "stop-copy")
+	s.finish()
+}
+
+// keepValues is TestAMoveChangesOnlyTheDocumentedValues of test/host.
+func (w *world) keepValues(t *testing.T) {
+	list, err := os.ReadFile(hostTests + "/may-change.txt")
+	require.NoError(t, err)
+	names := strings.Fields(regexp.MustCompile(`(?m)^#.*`).ReplaceAllString(string(list), ""))
+	env := fmt.Sprintf("env: [{name: MAY_CHANGE, value: %q}], ", strings.Join(names, " "))
+	s := w.script(t, "probe",
+		scriptContainer("root", "probe", env+"securityContext: {capabilities: {add: [SYS_ADMIN, SYS_NICE, IPC_LOCK]}, seccompProfile: {type: Unconfined}}"),
+		scriptContainer("user", "probe", env+"securityContext: {runAsUser: 1000, runAsGroup: 2000}"))
+	s.during("true")
+	s.move("h2", "pre-copy")
+	s.move("h1", "stop-copy")
+	s.finish()
+}
