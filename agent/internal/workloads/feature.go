@@ -45,7 +45,7 @@ func New(env feature.Env, m mesh.Feature, keys trust.Feature, measured measure.F
 	}
 	controller := &Controller{
 		Node: self, State: m.Quorum, Nodes: nodes, Readiness: m.Readiness, Measurer: measured.Measurer, Events: env.Events, Log: env.LogFor("workloads"),
-		Unfit: local.Supervisor.Images.Unfit, reports: received,
+		Unfit: local.Supervisor.Unfit, reports: received,
 	}
 
 	f.API = []feature.Route{

@@ -153,6 +153,19 @@ func (su *Supervisor) containers(ctx context.Context, m *pod.Manifest) ([]state.
 	return all, nil
 }
 
+// Unfit says, by architecture, why nodes can't get the images of a new pod.
+func (su *Supervisor) Unfit(ctx context.Context, v state.View, m *pod.Manifest) map[string]string {
+	manifest, err := json.Marshal(m)
+	if err != nil { // the chosen node reports it
+		return nil
+	}
+	var wanted []images.Wanted
+	for _, c := range m.Containers() {
+		wanted = append(wanted, images.Wanted{Image: c.Image, PullPolicy: c.PullPolicy})
+	}
+	return su.Images.Unfit(ctx, v, manifest, wanted)
+}
+
 // Remove stops a pod of this node and removes it.
 func (su *Supervisor) Remove(ctx context.Context, p state.Pod) error {
 	what := "removing pod " + p.Name

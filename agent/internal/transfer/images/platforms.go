@@ -11,7 +11,6 @@ import (
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 
-	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/volumes/oci"
 )
@@ -30,16 +29,18 @@ type offers struct {
 	expires   time.Time
 }
 
+// Wanted is an image as a container names it.
+type Wanted struct{ Image, PullPolicy string }
+
 // Unfit says, by architecture, why nodes can't get the images of a new pod. In a mesh of one architecture it asks nobody. If
 // nothing is known of an image, every node fits, and the chosen one reports what is wrong.
-func (f *Fetcher) Unfit(ctx context.Context, v state.View, m *pod.Manifest) map[string]string {
+func (f *Fetcher) Unfit(ctx context.Context, v state.View, manifest []byte, wanted []Wanted) map[string]string {
 	architectures := v.Architectures()
-	manifest, err := m.MarshalJSON()
-	if len(architectures) < 2 || err != nil {
+	if len(architectures) < 2 {
 		return nil
 	}
 	unfit := map[string]string{}
-	for _, c := range m.Containers() {
+	for _, c := range wanted {
 		name, err := oci.ParseName(c.Image)
 		if err != nil {
 			continue

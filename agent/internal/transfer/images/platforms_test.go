@@ -1,7 +1,6 @@
 package images
 
 import (
-	"fmt"
 	"maps"
 	"runtime"
 	"slices"
@@ -14,7 +13,6 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 	"github.com/stretchr/testify/require"
 
-	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/volumes/oci"
 )
@@ -42,10 +40,7 @@ func (f *fleet) pushForBoth() {
 }
 
 func (f *fleet) unfit(at *Fetcher, policy string) map[string]string {
-	m, err := pod.ParseManifest(fmt.Appendf(nil, `{apiVersion: v1, kind: Pod, metadata: {name: app},
-		spec: {containers: [{name: app, image: %q, imagePullPolicy: %s}]}}`, f.name, policy))
-	require.NoError(f, err)
-	return at.Unfit(f.Context(), f.mesh.View(), m)
+	return at.Unfit(f.Context(), f.mesh.View(), nil, []Wanted{{f.name, policy}})
 }
 
 func TestArchitecturesWithoutTheImageAreUnfit(t *testing.T) {

@@ -81,7 +81,7 @@ func (h *Pods) Unfit(ctx context.Context, v state.View, m *pod.Manifest, to stri
 	if _, named := v.Node(to); named || len(v.Architectures()) < 2 {
 		return nil
 	}
-	return h.Supervisor.Images.Unfit(ctx, v, m)
+	return h.Supervisor.Unfit(ctx, v, m)
 }
 
 // ParseManifest parses a manifest. Its error names each invalid field.
