@@ -77,7 +77,7 @@ func rules() []rule {
 		{kind: ReplacedMounts, harms: true, what: "a subPath mount whose source was replaced", effect: "it shows another file"},
 		{
 			kind: ScalableVectors, patch: "wide-vectors", arch: "arm64", refuse: true,
-			what: "SVE registers", effect: "it could go on with wrong data",
+			what: "SVE registers", effect: "it could continue with wrong data",
 		},
 		{
 			kind: SemaphoreUndo, patch: "process-settings", harms: true,
