@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -38,13 +39,17 @@ func (p peer) outlast(to *agent) error {
 	return errFault
 }
 
-// during runs happens in the middle of a call, which then takes long enough for everyone to notice.
+// during runs happens in the middle of a call of a reserved move, which then takes long enough for everyone to notice.
 func (w *world) during(point string, happens func()) {
 	var once sync.Once
+	var reserved atomic.Bool // preflight warms the link too, and a move that ends there is not retried
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.fault = func(p string, when moment) error {
-		if p == point && when == before {
+		if p == "ams call prepare" {
+			reserved.Store(true)
+		}
+		if p == point && when == before && reserved.Load() {
 			once.Do(func() {
 				happens()
 				time.Sleep(time.Second) // virtual
