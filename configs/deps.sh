@@ -30,13 +30,13 @@ unset CDPATH
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 
-go_need=1.26
+go_need=1.27
 criu_need=4.1
 # The CRIU that drover is tested with, and its checksum as in Debian's criu_4.2.1-1.dsc.
 criu_pin=4.2.1
 criu_pin_sha256=29ec0ee09e296479fe7048c80980e8ef1d0684d0b0204c2b101dfea19f6725b9
-golangci_pin=2.12.2
-govulncheck_pin=1.8.0
+golangci_pin=2.16.0
+govulncheck_pin=1.11.0
 checkpointctl_pin=1.7.0
 
 cache=${XDG_CACHE_HOME:-${HOME:-/root}/.cache}/drover

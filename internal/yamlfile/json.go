@@ -19,8 +19,12 @@ func (p *parser) parseJSON(text []byte) ([]*yaml.Node, error) {
 	line, offset, values := 1, int64(0), 0
 	for {
 		token, err := decoder.Token()
-		line += bytes.Count(text[offset:decoder.InputOffset()], []byte("\n"))
-		offset = decoder.InputOffset()
+		end := decoder.InputOffset()
+		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok { // the decoder stays behind the last good token
+			end = min(max(syntax.Offset, offset), int64(len(text)))
+		}
+		line += bytes.Count(text[offset:end], []byte("\n"))
+		offset = end
 		switch {
 		case errors.Is(err, io.EOF) && len(open) == 1:
 			return open[0].Content, nil

@@ -75,6 +75,7 @@ func TestMistakesHaveLineAndCause(t *testing.T) {
 		{"a:\n\tb: 1\n", "f:2: invalid YAML: the line is indented with a tab"},
 		{"a: 1\nb: *c\nd: 1", "f:2: invalid YAML: unknown anchor"},
 		{"{\"a\":1\n\"b\":2}", "f:2: invalid JSON"},
+		{"{\"a\":1,\n\"b\":\n\n]\n}", "f:4: invalid JSON"},
 		{"{\"a\":1}\n{\"b\":", "f:2: invalid JSON: the file ends"},
 		{"a: 1\nb: caf\xe9", "f:2: the text is neither valid UTF-8 nor UTF-16"},
 		{asUTF16("a: 1\nb: ", binary.BigEndian) + "\xd8\x00\x00a", "f:2: the text is neither"},

@@ -174,13 +174,14 @@ func (b binary) flagType(ctx context.Context, c command, f option) (string, erro
 	if _, exited := errors.AsType[*exec.ExitError](err); !exited || ctx.Err() != nil {
 		return "", fmt.Errorf("trying %s %s: %w", c.path, f.name, err)
 	}
-	switch complaint := string(out); {
-	case strings.Contains(complaint, "strconv.ParseInt"), strings.Contains(complaint, "strconv.ParseUint"):
-		return "integer", nil
-	case strings.Contains(complaint, "strconv.ParseFloat"):
-		return "number", nil
-	case strings.Contains(complaint, "time: invalid duration"):
-		return "duration", nil
+	for kind, complaint := range map[string]string{ // as pflag words it before and since 1.1: a release may have either
+		"integer":  `strconv\.Parse(Int|Uint)|flag: must be an? (non-negative )?integer`,
+		"number":   `strconv\.ParseFloat|flag: must be a number\n`,
+		"duration": `time: invalid duration|flag: must be a duration like "30s"`,
+	} {
+		if regexp.MustCompile(complaint).Match(out) {
+			return kind, nil
+		}
 	}
 	return "text", nil // in a syntax of drover's own, such as a size
 }
