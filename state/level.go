@@ -61,9 +61,9 @@ func VersionWithLevel(version string, level FeatureLevel) string {
 
 // Agent returns the version and the feature level of the node's agent, as of its last start.
 func (n Node) Agent() (version string, level FeatureLevel) {
-	if i := strings.LastIndex(n.Version, levelMark); i >= 0 {
-		if level, err := strconv.ParseUint(n.Version[i+len(levelMark):], 10, 32); err == nil {
-			return n.Version[:i], FeatureLevel(level)
+	if version, number, ok := strings.CutLast(n.Version, levelMark); ok {
+		if level, err := strconv.ParseUint(number, 10, 32); err == nil {
+			return version, FeatureLevel(level)
 		}
 	}
 	return n.Version, LevelBase

@@ -159,8 +159,8 @@ func (v View) Object(key ObjectKey) (Object, bool) { return table.Get(v.t.object
 
 // ObjectNamed returns the Pod or claim object with that mesh name.
 func (v View) ObjectNamed(kind ObjectKind, qualified string) (Object, bool) {
-	if i := strings.LastIndexByte(qualified, '.'); i >= 0 && qualified[i+1:] != DefaultNamespace {
-		if o, ok := v.Object(ObjectKey{Kind: kind, Namespace: qualified[i+1:], Name: qualified[:i]}); ok {
+	if name, namespace, ok := strings.CutLast(qualified, "."); ok && namespace != DefaultNamespace {
+		if o, ok := v.Object(ObjectKey{Kind: kind, Namespace: namespace, Name: name}); ok {
 			return o, true
 		}
 	}

@@ -166,8 +166,8 @@ func (p *part) pack(ctx context.Context, w io.Writer, hints Hints) (Manifest, St
 
 // parentOf is path.Dir for a clean path, without the cost of cleaning it again.
 func parentOf(name string) string {
-	if i := strings.LastIndexByte(name, '/'); i >= 0 {
-		return name[:i]
+	if parent, _, ok := strings.CutLast(name, "/"); ok {
+		return parent
 	}
 	return "."
 }

@@ -137,11 +137,11 @@ func splitImageName(name string) (repository, tag string) {
 	if repository, _, ok := strings.Cut(name, "@"); ok {
 		return repository, "<none>"
 	}
-	i := strings.LastIndexByte(name, ':')
-	if i < 0 || strings.Contains(name[i:], "/") {
+	before, after, ok := strings.CutLast(name, ":")
+	if !ok || strings.Contains(after, "/") {
 		return name, "<none>"
 	}
-	return name[:i], name[i+1:]
+	return before, after
 }
 
 // shortID shortens a digest as Docker and Podman do.

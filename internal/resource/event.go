@@ -25,8 +25,8 @@ func NamespaceOfEvent(e *droverv1.Event) string {
 
 // NamespaceIn returns the namespace in a mesh name, for something that may be gone.
 func NamespaceIn(name string) string {
-	if dot := strings.LastIndexByte(name, '.'); dot >= 0 {
-		return name[dot+1:]
+	if _, namespace, ok := strings.CutLast(name, "."); ok {
+		return namespace
 	}
 	return state.DefaultNamespace
 }

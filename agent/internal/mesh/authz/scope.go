@@ -63,8 +63,8 @@ func (s scope) place(name string) error {
 
 // namespaceIn returns the namespace in a mesh name, for what has no manifest that says it.
 func namespaceIn(name string) string {
-	if dot := strings.LastIndexByte(name, '.'); dot >= 0 {
-		return name[dot+1:]
+	if _, namespace, ok := strings.CutLast(name, "."); ok {
+		return namespace
 	}
 	return state.DefaultNamespace
 }

@@ -39,12 +39,12 @@ func parseLock(line string) (l lock, ok bool) {
 	}
 	l.kind = map[string]int{"FLOCK": kindFlock, "OFDLCK": kindOFD, "LEASE": kindLease}[f[1]]
 	l.mode, ok = map[string]int{"READ": unix.F_RDLCK, "WRITE": unix.F_WRLCK}[f[3]]
-	colon := strings.LastIndexByte(f[5], ':')
-	if l.kind == 0 || !ok || colon < 0 {
+	device, inode, found := strings.CutLast(f[5], ":")
+	if l.kind == 0 || !ok || !found {
 		return l, false
 	}
-	l.file.device = f[5][:colon]
-	_, err := fmt.Sscan(f[4]+" "+f[5][colon+1:]+" "+f[6], &l.pid, &l.file.inode, &l.start)
+	l.file.device = device
+	_, err := fmt.Sscan(f[4]+" "+inode+" "+f[6], &l.pid, &l.file.inode, &l.start)
 	if last, err := strconv.ParseInt(f[7], 10, 64); err == nil {
 		l.length = last - l.start + 1
 	}
