@@ -31,7 +31,7 @@ func addressBits() int {
 	for bits := most; bits > least; bits-- {
 		at, _, errno := unix.Syscall6(unix.SYS_MMAP, 1<<(bits-1), page, unix.PROT_NONE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS|unix.MAP_FIXED_NOREPLACE, ^uintptr(0), 0)
 		if errno == 0 {
-			_, _, _ = unix.Syscall(unix.SYS_MUNMAP, at, page, 0)
+			_, _, _ = unix.Syscall(unix.SYS_MUNMAP, at, page, 0) // it can't fail for a whole mapping
 		}
 		if at == 1<<(bits-1) || errors.Is(errno, unix.EEXIST) {
 			return bits

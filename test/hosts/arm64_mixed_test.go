@@ -82,7 +82,7 @@ func packForMixedMesh(ctx context.Context, dir string) error {
 const deployment = `drover apply -f - <<'END'
 {apiVersion: apps/v1, kind: Deployment, metadata: {name: %[1]s}, spec: {replicas: 2, selector: {matchLabels: {app: %[1]s}}, template: {
   metadata: {labels: {app: %[1]s}},
-  spec: {terminationGracePeriodSeconds: 0, containers: [{name: main, image: memtouch, command: [/memtouch, -memory, "4096"]}]}}}}
+  spec: {terminationGracePeriodSeconds: 0, containers: [{name: main, image: memtouch, command: [/memtouch, -tick, 500ms, -memory, "4096"]}]}}}}
 END
 drover rollout status deployment/%[1]s >&2
 drover pod ls --selector app=%[1]s`

@@ -40,9 +40,10 @@ type scriptPod struct {
 	pauses int
 }
 
-// scriptContainer returns a container that runs a script, with more fields.
-func scriptContainer(name, script, more string) string {
-	return fmt.Sprintf("{name: %s, image: python, command: [python3, -B, /scripts/%s.py], %s}", name, script, more)
+// scriptContainer returns a container that runs a script, with more fields and environment variables.
+func scriptContainer(name, script, more string, env ...string) string {
+	return fmt.Sprintf(`{name: %s, image: python, command: [python3, -B, /scripts/%s.py], env: [{name: POLL_SECONDS, value: "1"}, %s], %s}`,
+		name, script, strings.Join(env, ", "), more)
 }
 
 func (w *world) script(t *testing.T, name string, containers ...string) *scriptPod {
@@ -70,7 +71,7 @@ func (s *scriptPod) await(line string) (output string) {
 	for _, c := range p.Containers {
 		var log string
 		eventually(s.T, c.Name+" writes "+line, func() error {
-			log = must(s.T, g, "sleep 1; drover pod logs "+s.name+" -c "+c.Name)
+			log = must(s.T, g, "drover pod logs "+s.name+" -c "+c.Name)
 			if !strings.Contains(log, line) && !strings.Contains(log, "FINISHED") {
 				return errors.New(log)
 			}
@@ -172,10 +173,10 @@ func (w *world) keepValues(t *testing.T) {
 	list, err := os.ReadFile(hostTests + "/may-change.txt")
 	require.NoError(t, err)
 	names := strings.Fields(regexp.MustCompile(`(?m)^#.*`).ReplaceAllString(string(list), ""))
-	env := fmt.Sprintf("env: [{name: MAY_CHANGE, value: %q}], ", strings.Join(names, " "))
+	env := fmt.Sprintf("{name: MAY_CHANGE, value: %q}", strings.Join(names, " "))
 	s := w.script(t, "probe",
-		scriptContainer("root", "probe", env+"securityContext: {capabilities: {add: [SYS_ADMIN, SYS_NICE, IPC_LOCK]}, seccompProfile: {type: Unconfined}}"),
-		scriptContainer("user", "probe", env+"securityContext: {runAsUser: 1000, runAsGroup: 2000}"))
+		scriptContainer("root", "probe", "securityContext: {capabilities: {add: [SYS_ADMIN, SYS_NICE, IPC_LOCK]}, seccompProfile: {type: Unconfined}}", env),
+		scriptContainer("user", "probe", "securityContext: {runAsUser: 1000, runAsGroup: 2000}", env))
 	s.during("true")
 	s.move("h2", "pre-copy")
 	s.move("h1", "stop-copy")

@@ -38,6 +38,9 @@ func (g *guest) dialPaced(ctx context.Context, network, address string) (net.Con
 	if err != nil {
 		return nil, err
 	}
+	if g.image.arch == "arm64" { // which is emulated more slowly
+		return paced{conn, time.Tick(5 * beat)}, nil
+	}
 	return paced{conn, time.Tick(beat)}, nil
 }
 

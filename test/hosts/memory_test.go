@@ -13,10 +13,11 @@ import (
 )
 
 // memtouchPod returns a manifest with a container for each list of memtouch's arguments. All mount the volume data.
+// They wake seldom, because the default would take all of an emulated CPU.
 func memtouchPod(name, volume string, arguments ...string) string {
 	var containers string
 	for i, args := range arguments {
-		containers += fmt.Sprintf(`{name: c%d, image: memtouch, command: [/memtouch, -listen, ":%d", %s], volumeMounts: [{name: data, mountPath: /data}]}, `,
+		containers += fmt.Sprintf(`{name: c%d, image: memtouch, command: [/memtouch, -tick, 500ms, -listen, ":%d", %s], volumeMounts: [{name: data, mountPath: /data}]}, `,
 			i, firstPort+i, args)
 	}
 	return fmt.Sprintf(`{apiVersion: v1, kind: Pod, metadata: {name: %s}, spec: {terminationGracePeriodSeconds: 0, containers: [%s], volumes: [{name: data, %s}]}}`,

@@ -138,20 +138,19 @@ func ask[T any](t *testing.T, g *guest, command string) T {
 	return answer
 }
 
-// eventually waits until a check succeeds, and then returns.
+// eventually waits until a check succeeds. It rests twice as long as a check takes, to leave the guest's one CPU to the work.
 func eventually(t *testing.T, what string, check func() error) {
 	t.Helper()
 	limit, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	tick := time.NewTicker(500 * time.Millisecond)
-	defer tick.Stop()
 	for {
+		start := time.Now()
 		err := check()
 		if err == nil {
 			return
 		}
 		select {
-		case <-tick.C:
+		case <-time.After(min(max(2*time.Since(start), 500*time.Millisecond), 10*time.Second)):
 		case <-limit.Done():
 			require.NoError(t, err, what)
 		}

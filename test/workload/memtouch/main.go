@@ -9,11 +9,13 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
 	"net"
 	"os"
+	"time"
 )
 
 func main() {
@@ -23,15 +25,17 @@ func main() {
 	kind := flag.String("in", private, "what to fill: private memory, locked or huge; memory that could be shared: anonymous, anonymous-huge, memfd, sysv; or the path of a file to make and map")
 	files := flag.Int("files", 0, "put the pages into so many files in the directory that -in names, which are written, not mapped")
 	threads := flag.Int("threads", 1, "that overwrite")
+	tick := flag.Duration("tick", 0, "how often a thread wakes to overwrite; by default a millisecond for each thread, and one more")
 	listen := flag.String("listen", ":7001", "address to answer at")
 	seed := flag.Uint64("seed", 1, "of the data")
 	flag.Parse()
-	fmt.Fprintln(os.Stderr, "memtouch:", run(*listen, *kind, *size, *files, *threads, *seed, *rate, *how))
+	*tick = cmp.Or(*tick, time.Duration(*threads+1)*time.Millisecond)
+	fmt.Fprintln(os.Stderr, "memtouch:", run(*listen, *kind, *size, *files, *threads, *seed, *rate, *tick, *how))
 	os.Exit(1)
 }
 
 // run ends only if it can't go on. It listens once the memory is filled.
-func run(listen, kind string, size int64, files, threads int, seed uint64, rate float64, how string) error {
+func run(listen, kind string, size int64, files, threads int, seed uint64, rate float64, tick time.Duration, how string) error {
 	m, err := fill(kind, size, files, seed)
 	if err != nil {
 		return err
@@ -41,7 +45,7 @@ func run(listen, kind string, size int64, files, threads int, seed uint64, rate 
 	}
 	m.setRate(rate)
 	for range threads {
-		go m.overwrite(threads)
+		go m.overwrite(threads, tick)
 	}
 	var config net.ListenConfig
 	config.SetMultipathTCP(false) // CRIU can't dump such sockets

@@ -99,11 +99,10 @@ func (m *memory) setRate(rate float64) {
 }
 
 // overwrite touches pages at its share of the rate, for ever, as one of so many threads. What falls due while it can't run, as when it is frozen, is left out.
-func (m *memory) overwrite(threads int) {
+func (m *memory) overwrite(threads int, tick time.Duration) {
 	if threads > 1 {
 		runtime.LockOSThread()
 	}
-	tick := time.Duration(threads+1) * time.Millisecond
 	last, owed := time.Now(), 0.0
 	for now := range time.Tick(tick) {
 		m.mu.Lock()

@@ -101,7 +101,7 @@ func (t *Thread) repeat() {
 	}
 	r.Pc, r.Regs[0] = r.Pc-svcSize, t.buffers.call.args[0]
 	if t.Store() == 0 { // epoll_pwait has a mask of its own, which must not apply before the call
-		_ = t.ptrace(unix.PTRACE_SETSIGMASK, unsafe.Sizeof(t.buffers.mask), unsafe.Pointer(&t.buffers.mask))
+		_ = t.ptrace(unix.PTRACE_SETSIGMASK, unsafe.Sizeof(t.buffers.mask), unsafe.Pointer(&t.buffers.mask)) // fails only if the thread was killed
 	}
 }
 

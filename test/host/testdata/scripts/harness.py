@@ -15,6 +15,7 @@ import select
 import traceback
 from collections.abc import Callable
 
+_POLL_SECONDS = float(os.environ.get("POLL_SECONDS", "0.05"))  # an emulated CPU needs a longer rest
 _pauses = 0
 
 
@@ -28,7 +29,7 @@ def pause() -> None:
     _pauses += 1
     _say(f"PAUSED {_pauses}")
     while not os.path.exists(f"/dev/shm/resume-{_pauses}"):
-        select.select([], [], [], 0.05)
+        select.select([], [], [], _POLL_SECONDS)
 
 
 def fail(problem: str) -> None:
