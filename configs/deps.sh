@@ -132,7 +132,7 @@ version_of() {
 	mmdebstrap) mmdebstrap --version | awk '{print $2; exit}' ;;
 	ip) ip -V | sed -n 's/.*iproute2-\([^, ]*\).*/\1/p' ;;
 	nft | iptables-nft | patchelf | curl) $1 --version | awk '{print $2; exit}' ;;
-	depmod) depmod --version | awk '{print $NF; exit}' ;;
+	depmod | fdtput) $1 --version | awk '{print $NF; exit}' ;;
 	strace) strace -V | awk '{print $NF; exit}' ;;
 	git) git --version | awk '{print $3; exit}' ;;
 	gcc) gcc -dumpfullversion ;;
@@ -644,7 +644,9 @@ install_test_hosts() {
 
 install_test_arm64() {
 	install_test_hosts
-	programs='depmod kmod it indexes the modules of the arm64 kernels'
+	programs='
+depmod kmod                 it indexes the modules of the arm64 kernels
+fdtput device-tree-compiler it slows the clocks of the arm64 guests'
 	install_programs
 	install_qemu qemu-arm64 qemu-system-arm,qemu-user
 }

@@ -46,11 +46,12 @@ func scriptContainer(name, script, more string, env ...string) string {
 		name, script, strings.Join(env, ", "), more)
 }
 
-func (w *world) script(t *testing.T, name string, containers ...string) *scriptPod {
+// script starts a pod with more fields in its spec.
+func (w *world) script(t *testing.T, name, more string, containers ...string) *scriptPod {
 	t.Helper()
 	must(t, w.h1, "drover image inspect python >/dev/null 2>&1 || drover image load python /root/python.tar")
-	runManifest(t, w.h1, fmt.Sprintf(`{apiVersion: v1, kind: Pod, metadata: {name: %s}, spec: {restartPolicy: Never, terminationGracePeriodSeconds: 0, containers: [%s]}}`,
-		name, strings.Join(containers, ", ")))
+	runManifest(t, w.h1, fmt.Sprintf(`{apiVersion: v1, kind: Pod, metadata: {name: %s}, spec: {restartPolicy: Never, terminationGracePeriodSeconds: 0, containers: [%s], %s}}`,
+		name, strings.Join(containers, ", "), more))
 	return &scriptPod{T: t, w: w, name: name}
 }
 
@@ -137,7 +138,7 @@ func durations(t *testing.T, pattern, text string) (all []time.Duration) {
 
 // keepWaits is TestSleepingCallsContinue of test/host.
 func (w *world) keepWaits(t *testing.T) {
-	s := w.script(t, "waits", scriptContainer("main", "waits", ""))
+	s := w.script(t, "waits", "", scriptContainer("main", "waits", ""))
 	deadlines := durations(t, `DEADLINE (\d+)`, s.await("PAUSED 1"))
 	require.Len(t, deadlines, 14)
 	start := time.Now()
@@ -145,7 +146,7 @@ func (w *world) keepWaits(t *testing.T) {
 	s.checkpoint()
 	s.move("h2", "pre-copy")
 	s.checkpoint()
-	late := time.Since(start) // a wait that starts again in the last move ends later than this
+	late := time.Since(start) / slowdown // a wait that starts again in the last move ends later than this
 	s.move("h1", "post-copy")
 	s.await("FINISHED")
 	timers := s.timers()
@@ -159,7 +160,7 @@ func (w *world) keepWaits(t *testing.T) {
 
 // keepTaskState is TestSocketsTerminalsAndEventsAreKept of test/host.
 func (w *world) keepTaskState(t *testing.T) {
-	s := w.script(t, "task-state",
+	s := w.script(t, "task-state", "",
 		scriptContainer("sockets", "socket_state", "securityContext: {capabilities: {add: [NET_RAW, NET_ADMIN]}}"),
 		scriptContainer("terminals", "terminals", ""), scriptContainer("events", "events", ""), scriptContainer("interrupts", "interrupts", ""))
 	s.checkpoint()
@@ -174,7 +175,7 @@ func (w *world) keepValues(t *testing.T) {
 	require.NoError(t, err)
 	names := strings.Fields(regexp.MustCompile(`(?m)^#.*`).ReplaceAllString(string(list), ""))
 	env := fmt.Sprintf("{name: MAY_CHANGE, value: %q}", strings.Join(names, " "))
-	s := w.script(t, "probe",
+	s := w.script(t, "probe", `securityContext: {sysctls: [{name: kernel.msgmax, value: "20000"}, {name: net.ipv4.tcp_keepalive_time, value: "77"}]}`,
 		scriptContainer("root", "probe", "securityContext: {capabilities: {add: [SYS_ADMIN, SYS_NICE, IPC_LOCK]}, seccompProfile: {type: Unconfined}}", env),
 		scriptContainer("user", "probe", "securityContext: {runAsUser: 1000, runAsGroup: 2000}", env))
 	s.during("true")

@@ -191,7 +191,7 @@ func (w *world) keepBranchProtection(t *testing.T) {
 
 // failOver cuts the power of the second host, which is no server.
 func (w *world) failOver(t *testing.T) {
-	const policy = `s|^  name: redis$|&\n  annotations: {drover.dev/failover: standby, drover.dev/standby-every: 20s}|`
+	const policy = `s|^  name: redis$|&\n  annotations: {drover.dev/failover: standby, drover.dev/standby-every: 10s}|`
 	must(t, w.h1, "sed '"+policy+"' /root/redis.yaml | drover pod run --node h2 -f -")
 	w.address = w.awaitPod(t, w.h2).Address
 	require.Equal(t, ":1", w.redis(t, w.h1, "INCR kept"))

@@ -37,9 +37,8 @@ type guest struct {
 	ended   chan struct{} // closed when the process has ended
 	shell   *shell
 
-	// A Kubernetes node has these instead of the cargo and the direct link.
-	tap    *os.File // its port on the cluster's network
-	tscKHz int      // the frequency that its kernel takes its clock to have
+	clock *slowClock // nil if it runs at real speed
+	tap   *os.File   // a Kubernetes node's port on the cluster's network, instead of the cargo and the direct link
 
 	pristine string // what drover could leave behind, as it was before it was installed
 }
@@ -57,7 +56,7 @@ func (g *guest) boot(ctx context.Context, fresh bool) error {
 			return fmt.Errorf("copying the disk of %s: %w: %s", g.name, err, out)
 		}
 	}
-	if err := g.start(); err != nil {
+	if err := g.start(ctx); err != nil {
 		return fmt.Errorf("booting %s: %w", g.name, err)
 	}
 	limit, cancel := context.WithTimeout(ctx, patience)
@@ -69,7 +68,7 @@ func (g *guest) boot(ctx context.Context, fresh bool) error {
 	return nil
 }
 
-func (g *guest) start() error {
+func (g *guest) start(ctx context.Context) error {
 	if g.ssh == 0 { // the same port for all of its life
 		port, err := freePort()
 		if err != nil {
@@ -81,6 +80,9 @@ func (g *guest) start() error {
 		return err
 	}
 	command, err := g.command()
+	if err == nil && g.image.arch == "arm64" {
+		command, err = withDeviceTree(ctx, command, g.file("dtb"))
+	}
 	if err != nil {
 		return err
 	}
@@ -132,9 +134,9 @@ func machine() string { return map[string]string{"amd64": "x86_64"}[runtime.GOAR
 func (g *guest) command() ([]string, error) {
 	usr := g.qemu()
 	libraries := filepath.Join(usr, "lib", machine()+"-linux-gnu")
-	system, board, console := "x86_64", "q35", "ttyS0"
-	if g.image.arch == "arm64" {
-		system, board, console = "aarch64", "virt", "ttyAMA0"
+	system, board, console, memory := "x86_64", "q35", "ttyS0", "1024"
+	if g.image.arch == "arm64" { // the largest pod's images must fit into /run, which is a fifth of the memory
+		system, board, console, memory = "aarch64", "virt", "ttyAMA0", "2048"
 	}
 	loaders, err := filepath.Glob(filepath.Join(libraries, "ld-linux-*.so.*"))
 	if err != nil || len(loaders) != 1 {
@@ -148,13 +150,18 @@ func (g *guest) command() ([]string, error) {
 	if g.tap == nil {
 		kernel = append(kernel, "ip=10.0.2.15::10.0.2.2:255.255.255.0::eth0:off", "ip="+g.address()+":::255.255.255.0::eth1:off")
 		own = []string{
-			"-m", "1024", "-drive", disk(g.cargo, ",readonly=on"),
+			"-m", memory, "-drive", disk(g.cargo, ",readonly=on"),
 			"-netdev", fmt.Sprintf("dgram,id=peer,local.type=unix,local.path=%s,remote.type=unix,remote.path=%s", g.link(g.slot), g.link(3-g.slot)),
 		}
 	} else {
-		kernel = append(kernel, "ip=10.0.2.15:::255.255.255.0::eth0:off", "ip="+g.address()+"::"+gateway+":255.255.255.0::eth1:off",
-			"nowatchdog", "no_timer_check", "tsc=reliable", fmt.Sprint("tsc_early_khz=", g.tscKHz))
+		kernel = append(kernel, "ip=10.0.2.15:::255.255.255.0::eth0:off", "ip="+g.address()+"::"+gateway+":255.255.255.0::eth1:off")
 		own = []string{"-m", "2048", "-netdev", "tap,id=peer,fd=3"}
+	}
+	if g.clock != nil && g.image.arch == "amd64" {
+		kernel = append(kernel, g.clock.kernelArguments()...)
+	}
+	if g.clock != nil && g.tap == nil { // a node keeps the time of its control plane
+		kernel, own = append(kernel, "audit=0"), append(own, g.clock.rtc()...)
 	}
 	return slices.Concat(
 		[]string{loaders[0], "--library-path", libraries, filepath.Join(usr, "bin/qemu-system-"+system)},

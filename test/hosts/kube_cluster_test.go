@@ -12,8 +12,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -27,10 +25,6 @@ import (
 
 // release is the commit from which the cluster is upgraded.
 const release = "b805b1c0"
-
-// slowdown is how many times too slowly the nodes' clocks run. At real speed the kubelet's periodic work keeps an emulated node
-// busy, and its timeouts expire.
-const slowdown = 4
 
 // cluster has two guests as its nodes. Its control plane is not emulated.
 type cluster struct {
@@ -64,7 +58,7 @@ func newCluster(t *testing.T) *cluster {
 		name := fmt.Sprint("h", i+1)
 		*g = &guest{
 			name: name, slot: i + 1, cpu: full + ",la57=off", image: image, disk: dir + "/disk.img", dir: dir,
-			tap: c.network.addPort(t, name), tscKHz: slowdown * cpuKHz(t),
+			tap: c.network.addPort(t, name), clock: &slowClock{tscKHz: cpuKHz(t)},
 		}
 		t.Cleanup(func() { require.NoError(t, (*g).kill()) })
 	}
@@ -94,18 +88,6 @@ func (c *cluster) findPrograms(t *testing.T) {
 	require.NoError(t, err)
 	c.released = strings.TrimSpace(string(out))
 	c.installed = c.released
-}
-
-// cpuKHz is about the frequency of this machine's time stamp counter, which the guests read as their own.
-func cpuKHz(t *testing.T) int {
-	t.Helper()
-	text, err := os.ReadFile("/proc/cpuinfo")
-	require.NoError(t, err)
-	found := regexp.MustCompile(`cpu MHz\s*: (\d+)`).FindSubmatch(text)
-	require.NotNil(t, found, "/proc/cpuinfo has no frequency")
-	mhz, err := strconv.Atoi(string(found[1]))
-	require.NoError(t, err)
-	return mhz * 1000
 }
 
 // setClocks puts the nodes' dates ahead. They fall behind all the time, and the API server would find a move's Reservation expired.

@@ -83,6 +83,10 @@ func newWorldOf(t *testing.T, first, second model, fill func(ctx context.Context
 				"drover node ls; drover pod ls -o wide; drover migration ls")
 		}
 	})
+	if first.kind == armHost || second.kind == armHost {
+		w.h1.clock = &slowClock{since: time.Now(), tscKHz: cpuKHz(t)}
+		w.h2.clock = w.h1.clock
+	}
 	require.NoError(t, w.both(t.Context(), func(ctx context.Context, g *guest) error { return g.boot(ctx, true) }))
 	return w
 }

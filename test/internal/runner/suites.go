@@ -146,7 +146,7 @@ func suites(found []goTest) []*suite {
 				return t.constraint == "hosts" && !t.emulated() && t.function != onEmulatedNodes && !t.onARM64()
 			},
 		},
-		{name: "arm64", needs: "deps-test-arm64", flags: "-tags=hosts -timeout=170m", has: goTest.onARM64},
+		{name: "arm64", needs: "deps-test-arm64", flags: "-tags=hosts -timeout=300m", has: goTest.onARM64},
 		{
 			name: "kubernetes-hosts", needs: "deps-kubernetes-hosts kubernetes", flags: "-tags=hosts -timeout=170m",
 			has: func(t goTest) bool { return t.constraint == "hosts" && t.function == onEmulatedNodes },
