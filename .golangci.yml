@@ -10,7 +10,7 @@ linters:
   enable:
     - bodyclose
     - copyloopvar
-    - exhaustruct
+    - exhaustruct_v5
     - errcheck
     - errorlint
     - ineffassign
@@ -50,14 +50,15 @@ linters:
     staticcheck:
       checks: [all, -QF*, -ST1000, -ST1003, -ST1016, -ST1020, -ST1021, -ST1022]
     # The agent wires its components with struct literals. A dependency that is left out would be nil at run time.
-    exhaustruct:
-      include: ['.*/agent/internal/.*']
+    exhaustruct_v5:
+      explicit-mode: true
+      enforce-patterns: ['.*/agent/internal/.*']
 
   exclusions:
     generated: lax
     rules:
       - path-except: ^agent/([a-z]+|internal/[a-z]+/feature)\.go$
-        linters: [exhaustruct]
+        linters: [exhaustruct_v5]
       # Most of what is closed was only read. Who writes to a file checks Close (and Sync) without being told.
       - text: "Error return value of `[^`]*[cC]lose` is not checked"
         linters: [errcheck]
