@@ -10,14 +10,15 @@ import (
 	"filippo.io/age"
 	"github.com/stretchr/testify/require"
 
+	"github.com/drover-mesh/drover/configs"
 	"github.com/drover-mesh/drover/state"
 )
 
 const fixtures = "../../test/upgrade/testdata/backup/"
 
-func newKey(t testing.TB) *age.X25519Identity {
+func newKey(t testing.TB) *age.HybridIdentity {
 	t.Helper()
-	key, err := age.GenerateX25519Identity()
+	key, err := age.GenerateHybridIdentity()
 	require.NoError(t, err)
 	return key
 }
@@ -54,6 +55,23 @@ func TestNoBackupIsMadeThatCouldNotBeRestored(t *testing.T) {
 	require.NoError(t, os.Remove(filepath.Join(s.Config.Identity, "ca.key")))
 	_, err = take(t, s)
 	require.ErrorContains(t, err, "not a server with the CA key")
+}
+
+func TestBothKindsOfKeysWorkButDoNotMix(t *testing.T) {
+	classic, err := age.GenerateX25519Identity() //nolint:staticcheck // users have such keys
+	require.NoError(t, err)
+	hybrid, path := newKey(t), filepath.Join(t.TempDir(), "prod.age")
+	for public, key := range map[string]age.Identity{classic.Recipient().String(): classic, hybrid.Recipient().String(): hybrid} {
+		_, err := configs.Parse("agent.yaml", []byte("node: ams\naddress: 192.0.2.1:7400\nservers: [ams]\nbackup: {dir: /b, recipients: [" + public + "]}"))
+		require.NoError(t, err)
+		to, err := Recipients("", []string{public})
+		require.NoError(t, err)
+		require.NoError(t, archiveOf(t, prod(t)).Save(path, to...))
+		_, err = Load(path, key)
+		require.NoError(t, err)
+	}
+	_, err = Recipients("", []string{classic.Recipient().String(), hybrid.Recipient().String()})
+	require.ErrorContains(t, err, "only one of recipients 1 and 2 is post-quantum")
 }
 
 func TestBadKeysAreRefusedWithoutBeingShown(t *testing.T) {

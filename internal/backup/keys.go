@@ -33,13 +33,25 @@ func Recipients(passphraseFile string, publicKeys []string) ([]age.Recipient, er
 	}
 	var all []age.Recipient
 	for i, key := range publicKeys {
-		r, err := age.ParseX25519Recipient(key)
+		r, err := parseRecipient(key)
 		if err != nil { // the error quotes the key, which may be the private one
 			return nil, fmt.Errorf("recipient %d is not a public key from age-keygen", i+1)
+		}
+		if isPostQuantum(key) != isPostQuantum(publicKeys[0]) {
+			return nil, fmt.Errorf("only one of recipients 1 and %d is post-quantum, and age can't mix the two kinds: use keys of one kind", i+1)
 		}
 		all = append(all, r)
 	}
 	return all, nil
+}
+
+func isPostQuantum(key string) bool { return strings.HasPrefix(key, "age1pq1") }
+
+func parseRecipient(key string) (age.Recipient, error) {
+	if isPostQuantum(key) {
+		return age.ParseHybridRecipient(key)
+	}
+	return age.ParseX25519Recipient(key) //nolint:staticcheck // released commands and configurations take these keys
 }
 
 // Identities returns what to decrypt with: the passphrase in one file, or the private keys in the other.
