@@ -32,6 +32,8 @@ type Flow struct {
 	Passive bool `json:"-"`
 	// Unanswered means that the host has seen packets of Orig only.
 	Unanswered bool `json:"-"`
+	// Opening means that the entry is made for a SYN that is yet to be sent. In another state that SYN may replace it.
+	Opening bool `json:"-"`
 
 	zoned bool // it is outside the default zone
 }
@@ -54,6 +56,7 @@ func (f Flow) Open() bool { return f.Protocol == unix.IPPROTO_UDP || f.State == 
 
 // States of a TCP flow (linux/netfilter/nf_conntrack_tcp.h). In TimeWait and those after it, a SYN replaces the entry.
 const (
+	synSent     = 1
 	synReceived = 2
 	Established = 3
 	FinWait     = 4
@@ -141,12 +144,15 @@ func (f Flow) encode(e *netlink.AttributeEncoder) {
 }
 
 func (f Flow) encodeState(e *netlink.AttributeEncoder) {
-	const flags = tcpCloseInit | tcpLiberal
+	state, flags := max(f.State, synReceived), byte(tcpCloseInit|tcpLiberal) // the SYN-ACK may have passed another entry
+	if f.Opening {
+		state, flags = synSent, tcpLiberal
+	}
 	if f.Protocol == unix.IPPROTO_TCP {
 		nest(e, ctaProtoInfo, func(e *netlink.AttributeEncoder) {
 			nest(e, protoInfoTCP, func(e *netlink.AttributeEncoder) {
-				e.Uint8(tcpState, max(f.State, synReceived)) // the SYN-ACK may have passed another entry
-				e.Bytes(tcpFlagsOrig, []byte{flags, flags})  // flags and mask
+				e.Uint8(tcpState, state)
+				e.Bytes(tcpFlagsOrig, []byte{flags, flags}) // flags and mask
 				e.Bytes(tcpFlagsReply, []byte{flags, flags})
 			})
 		})

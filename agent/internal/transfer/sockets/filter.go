@@ -115,6 +115,23 @@ func (f filter) loadFlows(netNS string) error {
 	return withNamespace(netNS, func(netns int) error { return conntrack.PutIn(netns, f.Flows) })
 }
 
+// reopenFlows keeps the translation of waiting connections, whose clients are about to connect again.
+func (f filter) reopenFlows(netNS string, waiting []tcpWaiting) error {
+	var flows []conntrack.Flow
+	for _, flow := range f.Flows {
+		if flow.Protocol == unix.IPPROTO_TCP && slices.ContainsFunc(waiting, func(w tcpWaiting) bool {
+			return flow.Orig == conntrack.Tuple{Src: w.Client, Dst: w.Server}
+		}) {
+			flow.Opening = true
+			flows = append(flows, flow)
+		}
+	}
+	if len(flows) == 0 {
+		return nil
+	}
+	return withNamespace(netNS, func(netns int) error { return conntrack.PutIn(netns, flows) })
+}
+
 // loadRules puts the pod's rules in place of the table of loadFlows.
 func (f filter) loadRules(netNS string) error {
 	if f.Rules.IsZero() && len(f.Flows) == 0 {

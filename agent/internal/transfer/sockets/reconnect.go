@@ -67,7 +67,7 @@ func (r *Restore) reconnect() error {
 		deferrals[l.inode] = seconds
 		err = errors.Join(err, getErr, unix.Listen(fd, math.MaxInt32), unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_DEFER_ACCEPT, 0))
 	}
-	if err := errors.Join(err, unlockLoopback(r.pod.NetNS)); err != nil {
+	if err := errors.Join(err, r.record.Filter.reopenFlows(r.pod.NetNS, waiting), unlockLoopback(r.pod.NetNS)); err != nil {
 		return err
 	}
 	err = inNetwork(r.pod.NetNS, func(*thread) (err error) {
