@@ -160,7 +160,7 @@ func sameFlags(s scheduler, n Node, _ Allocation) []string {
 	if len(missing) > shownFlags {
 		named += fmt.Sprintf(" and %d more", len(missing)-shownFlags)
 	}
-	return []string{fmt.Sprintf("its CPU lacks what that of %s has: %s", s.from.Name, named)}
+	return []string{fmt.Sprintf("its CPU lacks features that %s has: %s", s.from.Name, named)}
 }
 
 func sameCRIU(s scheduler, n Node, _ Allocation) []string {

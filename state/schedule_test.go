@@ -197,14 +197,14 @@ func TestScheduleAPodThatRuns(t *testing.T) {
 		},
 		"a lesser CPU": {
 			mesh: []Command{RegisterNode{host("ams2", lesser)}, RegisterNode{host("fra", func(n *Node) { n.CPUFlags = nil })}},
-			want: "fra 97 | nyc 97 | ams1: the pod is there | ams2: its CPU lacks what that of ams1 has: avx, avx2",
+			want: "fra 97 | nyc 97 | ams1: the pod is there | ams2: its CPU lacks features that ams1 has: avx, avx2",
 		},
 		"a lesser CPU by far": {
 			mesh: []Command{
 				RegisterNode{host("ams1", func(n *Node) { n.CPUFlags = strings.Split("abcdefghij", "") })}, RegisterNode{host("fra", lesser)},
 			},
 			r:    Request{To: "fra"},
-			want: "fra: its CPU lacks what that of ams1 has: a, b, c, d, e, f and 4 more",
+			want: "fra: its CPU lacks features that ams1 has: a, b, c, d, e, f and 4 more",
 		},
 		"only the kernel's timer differs": {
 			mesh: []Command{RegisterNode{host("ams1", func(n *Node) { n.CPUFlags = []string{"avx", "evtstrm"} })}},

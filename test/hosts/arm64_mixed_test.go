@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -46,13 +47,14 @@ func TestARM64BetweenCPUs(t *testing.T) {
 		{"it moves to a CPU that signs pointers", func(t *testing.T) {
 			w.become(t, cloudCPU)
 			w.countAnew(t, w.h1)
-			must(t, w.h1, "drover migrate redis --to h2 --downtime-budget 5s")
+			report := ask[api.Report](t, w.h1, "drover migrate redis --to h2 --downtime-budget 5s")
+			require.Contains(t, strings.Join(report.Notes, "\n"), "can move back only with --restart")
 			w.stopClient(t)
 		}},
 		{"a CPU with fewer features is refused", func(t *testing.T) {
-			require.Regexp(t, "CPU lacks.*128-bit-sve", refused(t, w.h1, "drover migrate redis --to h1"))
+			require.Regexp(t, "(?s)CPU lacks.*128-bit-sve.*--restart", refused(t, w.h1, "drover migrate redis --to h1"))
 			require.Contains(t, refused(t, w.h1, "drover node drain h2"), "CPU lacks")
-			require.Contains(t, ask[api.NodeDetails](t, w.h1, "drover node uncordon h2 >&2; drover node describe h2").CPUFlags, "pointer-auth-vendor00-52")
+			require.Contains(t, must(t, w.h1, "drover node uncordon h2; drover node describe h2"), "pointer-auth-vendor00-52")
 		}},
 		{"Debian's CRIU is refused with SVE", func(t *testing.T) {
 			must(t, w.h2, `apt-get install --yes --quiet=2 --no-install-recommends criu; apt-get remove --yes --quiet=2 drover-criu; systemctl restart drover-agent`)
@@ -61,6 +63,11 @@ func TestARM64BetweenCPUs(t *testing.T) {
 			require.Regexp(t, `(?s)SVE registers.*drover-criu`, refused(t, w.h2, "drover checkpoint create redis"))
 			w.countAnew(t, w.h1)
 			w.stopClient(t)
+		}},
+		{"it restarts on the CPU with fewer features", func(t *testing.T) {
+			must(t, w.h1, "drover migrate redis --to h1 --restart")
+			w.awaitPod(t, w.h1)
+			require.Equal(t, "+PONG", w.redis(t, w.h1, "PING"))
 		}},
 		{"no kernel complained", w.oopses},
 	})

@@ -24,6 +24,7 @@ func (m *Measurer) MoveTarget(ctx context.Context, v state.View, p state.Pod, to
 	if _, isNode := v.Node(to); o.Group != "" && isNode && to != p.Node {
 		return to, nil
 	}
+	p.Stopped = p.Stopped || o.Mode == api.ModeRestart && o.Group == "" // by the time it moves
 	return m.ChooseTarget(ctx, v, p, to, ready)
 }
 
@@ -37,7 +38,7 @@ func (m *Measurer) ChooseTarget(ctx context.Context, v state.View, p state.Pod, 
 	if _, isNode := v.Node(to); !isNode && here.Site == to {
 		return "", api.Errorf(api.FailedPrecondition, what, "it is there already, on %s", p.Node).WithCure("to move it within the site name a node: drover node ls")
 	}
-	r := state.Request{Pod: &p, To: to, Ready: ready}
+	r := state.Request{Pod: &p, To: to, Ready: ready, Fresh: p.Stopped}
 	d := m.Schedule(ctx, v, &r)
 	if d.Node == "" {
 		return "", Unschedulable(what, v, r, d)
@@ -70,9 +71,21 @@ func Unschedulable(what string, v state.View, r state.Request, d state.Decision)
 		e.Code = api.Unavailable
 	}
 	if r.Pod != nil {
-		e.Cure = cmp.Or(acrossArchitectures(v, *r.Pod, d), "see drover pod explain "+r.Pod.Name)
+		e.Cure = cmp.Or(acrossArchitectures(v, *r.Pod, d), withRestart(v, r)+"see drover pod explain "+r.Pod.Name)
 	}
 	return e
+}
+
+// withRestart returns a line that offers a restart, if only the pod's memory fits nowhere. Otherwise it returns "".
+func withRestart(v state.View, r state.Request) string {
+	if r.Recovery || r.Pod.Kubernetes != nil || state.Schedule(v, r).Node != "" {
+		return ""
+	}
+	r.Fresh = true
+	if to := state.Schedule(v, r).Node; to != "" {
+		return fmt.Sprintf("drover migrate %s --to %s --restart keeps its files, but not its memory and connections\n", r.Pod.Name, to)
+	}
+	return ""
 }
 
 // acrossArchitectures says how a pod's files can reach the candidates, if all of them have another architecture. Otherwise it

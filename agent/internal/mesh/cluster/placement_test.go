@@ -46,6 +46,20 @@ func TestARefusalAcrossArchitecturesSaysHowToKeepTheFiles(t *testing.T) {
 	require.Contains(t, cure(p, "pi"), "drover volume import data FILE --node pi")
 }
 
+func TestOnlyALiveMoveNeedsTheSameCPU(t *testing.T) {
+	mesh := &agenttest.Instant{Machine: state.New()}
+	for name, flags := range map[string][]string{"cloud": {"asimd", "sve"}, "pi": {"asimd"}} {
+		mesh.Commit(t, state.RegisterNode{Node: state.Node{Name: name, Site: name, Arch: "arm64", CPUFlags: flags}})
+	}
+	move := func(p state.Pod, o api.MoveOptions) error {
+		_, err := new(Measurer).MoveTarget(t.Context(), mesh.View(), p, "pi", o, agenttest.Away())
+		return err
+	}
+	p := state.Pod{Name: "db", Node: "cloud"}
+	require.Contains(t, api.AsError(move(p, api.MoveOptions{})).Cure, "drover migrate db --to pi --restart")
+	require.NoError(t, move(p, api.MoveOptions{Mode: api.ModeRestart}))
+}
+
 func TestUnschedulable(t *testing.T) {
 	v, _ := agenttest.Placed(t)
 	pod, _ := v.Pod("redis")

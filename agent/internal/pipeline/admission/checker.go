@@ -211,6 +211,8 @@ func (out *findings) cpu(ctx context.Context, from, here migrate.HostFacts) {
 	}
 	if err := criu.CheckCPU(ctx, "", from.CPU); err != nil {
 		out.refuse(fix, "its CPU differs in features that the pod's programs may use: %v", err)
+	} else if more := criu.MissingFlags(criu.WithoutShadowStacks(here.CPUFlags), from.CPUFlags); len(more) > 0 && len(from.CPUFlags) > 0 {
+		out.note("the pod can move back only with --restart, because the CPU of %s has more features: %s", out.node, strings.Join(more, " "))
 	}
 }
 

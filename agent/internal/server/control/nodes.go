@@ -165,7 +165,7 @@ func (h *Nodes) Explain(ctx context.Context, name string, manifest []byte, to st
 		if err != nil {
 			return api.Explanation{}, err
 		}
-		return h.explain(ctx, p, state.Request{Pod: &p, To: to})
+		return h.explain(ctx, p, state.Request{Pod: &p, To: to, Fresh: p.Stopped})
 	}
 	m, err := podapi.ParseManifest(manifest)
 	if err != nil {
