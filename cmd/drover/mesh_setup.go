@@ -197,15 +197,15 @@ func awaitMesh(ctx context.Context, c configs.Config) (alive int, err error) {
 	defer tick.Stop()
 	for {
 		var status api.Status
+		known, notListed := registered(ctx, client, c.Node) // first, so that the status counts this node
 		status, err = client.GetStatus(ctx)
 		switch {
 		case err == nil && status.Leader == "":
 			err = errors.New(strings.Join(append([]string{"the agent sees no leader"}, status.Problems...), "\n  "))
+		case err == nil && known:
+			return status.NodesAlive, nil
 		case err == nil:
-			var known bool
-			if known, err = registered(ctx, client, c.Node); known {
-				return status.NodesAlive, nil
-			}
+			err = notListed
 		}
 		select {
 		case <-ctx.Done():

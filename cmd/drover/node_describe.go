@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -41,6 +42,12 @@ func describeNode(w io.Writer, n api.NodeDetails) error {
 	}
 	if err := ui.Fields(w, pairs...); err != nil {
 		return err
+	}
+	if len(n.CPUFlags) > 0 {
+		fmt.Fprintln(w, "CPU flags:")
+	}
+	for line := range slices.Chunk(n.CPUFlags, 8) {
+		fmt.Fprintln(w, "  "+strings.Join(line, " "))
 	}
 	fmt.Fprintln(w, "Labels:")
 	for _, label := range labelList(n.Labels) {
