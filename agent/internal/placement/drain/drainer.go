@@ -164,8 +164,7 @@ func (dr *Drainer) DrainNode(ctx context.Context, node string, o api.DrainOption
 	if uncordoned() {
 		r.Stopped = "it was uncordoned meanwhile"
 	}
-	err = drainError(what, r, "drover node drain "+node,
-		fmt.Sprintf("drover node undrain %s --return uncordons the node and moves the pods back", node))
+	err = drainError(what, r, "drover node drain "+node, undrainHint("node", node, o))
 	if !o.DryRun {
 		dr.Events.Emit(drainEvent(err))
 	}

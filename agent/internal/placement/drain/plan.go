@@ -278,9 +278,17 @@ func drainError(what string, r api.DrainReport, again, undo string) error {
 	}
 	switch {
 	case r.Stopped != "":
-		return api.Errorf(api.Aborted, what, "%s; %s", r.Stopped, tally).WithCure(again + " continues it\n" + undo)
+		return api.Errorf(api.Aborted, what, "%s; %s", r.Stopped, tally).WithCure(strings.TrimSpace(again + " continues it\n" + undo))
 	case r.Stayed() > 0:
-		return api.Errorf(api.FailedPrecondition, what, "%s", tally).WithCure("the report says why; " + again + " tries again\n" + undo)
+		return api.Errorf(api.FailedPrecondition, what, "%s", tally).WithCure(strings.TrimSpace("the report says why; " + again + " tries again\n" + undo))
 	}
 	return nil
+}
+
+// undrainHint says how to undo the drain of a node or a site. A dry run leaves nothing to undo.
+func undrainHint(kind, name string, o api.DrainOptions) string {
+	if o.DryRun {
+		return ""
+	}
+	return fmt.Sprintf("drover %[1]s undrain %[2]s --return uncordons the %[1]s and moves the pods back", kind, name)
 }

@@ -414,6 +414,8 @@ func TestDrainError(t *testing.T) {
 	moved, stays := api.DrainedPod{Outcome: api.DrainMoved}, api.DrainedPod{Outcome: api.DrainStays}
 	require.NoError(t, drainError("draining ams", api.DrainReport{Pods: []api.DrainedPod{moved}}, "again", "undo"))
 	require.NoError(t, drainError("draining ams", api.DrainReport{}, "again", "undo"))
+	dry := drainError("draining ams", api.DrainReport{Pods: []api.DrainedPod{stays}}, "again", undrainHint("node", "ams", api.DrainOptions{DryRun: true}))
+	require.Equal(t, "the report says why; again tries again", api.AsError(dry).Cure)
 	err := api.AsError(drainError("draining ams", api.DrainReport{Pods: []api.DrainedPod{moved, stays}}, "again", "undo"))
 	require.Equal(t, api.FailedPrecondition, err.Code)
 	err = api.AsError(drainError("draining ams", api.DrainReport{Pods: []api.DrainedPod{moved, stays}, Stopped: "it was cancelled"}, "again", "undo"))

@@ -29,7 +29,7 @@ func (dr *Drainer) DrainSite(ctx context.Context, site string, o api.DrainOption
 	if err != nil {
 		return r, err
 	}
-	err = drainError(what, r, "drover site drain "+site, "drover site undrain "+site+" --return uncordons the site and moves the pods back")
+	err = drainError(what, r, "drover site drain "+site, undrainHint("site", site, o))
 	if o.DryRun {
 		return r, cmp.Or(err, lateError(what, forecast))
 	}
