@@ -99,7 +99,7 @@ func checkCgroups(_ context.Context, host Host, _ Config) []Finding {
 
 func checkClock(_ context.Context, host Host, cfg Config) []Finding {
 	const why = "a clock jump can expire leases and invalidate certificates"
-	const fix = "apt-get install chrony"
+	const fix = "apt-get install chrony # and let it reach a time server"
 	if cfg.ClockProblem != "" {
 		return []Finding{findingFor("clock", why, "", errors.New(cfg.ClockProblem), Warn, "timedatectl set-ntp true # on the host whose clock is wrong")}
 	}
