@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -48,7 +47,7 @@ func TestARM64BetweenCPUs(t *testing.T) {
 			w.become(t, cloudCPU)
 			w.countAnew(t, w.h1)
 			report := ask[api.Report](t, w.h1, "drover migrate redis --to h2 --downtime-budget 5s")
-			require.Contains(t, strings.Join(report.Notes, "\n"), "can move back only with --restart")
+			require.Contains(t, string(report.Notes), "can move back only with --restart")
 			w.stopClient(t)
 		}},
 		{"a CPU with fewer features is refused", func(t *testing.T) {
