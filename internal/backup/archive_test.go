@@ -62,7 +62,7 @@ func TestBothKindsOfKeysWorkButDoNotMix(t *testing.T) {
 	require.NoError(t, err)
 	hybrid, path := newKey(t), filepath.Join(t.TempDir(), "prod.age")
 	for public, key := range map[string]age.Identity{classic.Recipient().String(): classic, hybrid.Recipient().String(): hybrid} {
-		_, err := configs.Parse("agent.yaml", []byte("node: ams\naddress: 192.0.2.1:7400\nservers: [ams]\nbackup: {dir: /b, recipients: [" + public + "]}"))
+		_, err := configs.Parse("agent.yaml", []byte("node: ams\naddress: 192.0.2.1:7400\nservers: [ams]\nbackup: {dir: /b, recipients: ["+public+"]}"))
 		require.NoError(t, err)
 		to, err := Recipients("", []string{public})
 		require.NoError(t, err)
