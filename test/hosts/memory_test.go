@@ -61,6 +61,7 @@ func (w *world) trackWrites(t *testing.T) {
 	require.NoError(t, err)
 	say("%d of %d pages of 4 KiB were read in the pause", read, size/page)
 	require.Less(t, read, size/page/16)
+	require.NotContains(t, must(t, w.h1, "journalctl --unit drover-agent --output cat"), "more per GiB", "CRIU visits every page")
 	must(t, w.h1, "drover pod rm idle; sed -i '$d' /etc/drover/agent.yaml; systemctl restart drover-agent")
 	w.awaitMesh(t)
 }

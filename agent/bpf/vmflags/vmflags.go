@@ -8,9 +8,11 @@ import (
 	"fmt"
 	"math/bits"
 	"runtime"
+	"slices"
 	"strconv"
 
 	"github.com/cilium/ebpf"
+	"golang.org/x/sys/unix"
 )
 
 // ErrUnknown means that a mapping has an unrecognized flag. Only /proc/PID/smaps can name it.
@@ -61,6 +63,17 @@ func (r *Reader) Of(pid int) (lines []byte, err error) {
 // maybeGuard is VM_MAYBE_GUARD, since Linux 6.19.
 const maybeGuard = 1 << 11
 
+// mayBeTagged returns arm64's VM_MTE_ALLOWED, which every heap and stack has and smaps does not show. It is bit 37 since Linux 6.12.
+// Its earlier bit 33 is now part of a protection key, on a CPU that has those.
+func mayBeTagged() uint64 {
+	const hwcap2, protectionKeys = 26, 1 << 63 // AT_HWCAP2, HWCAP2_POE
+	auxv, err := unix.Auxv()
+	if err != nil || slices.ContainsFunc(auxv, func(a [2]uintptr) bool { return a[0] == hwcap2 && uint64(a[1])&protectionKeys != 0 }) {
+		return 1 << 37
+	}
+	return 1<<37 | 1<<33
+}
+
 // appendNames appends the name of each flag, preceded by a space. See VM_* in the kernel's include/linux/mm.h and
 // show_smap_vma_flags in fs/proc/task_mmu.c. Architecture-specific flags, such as shadow stacks, yield ErrUnknown.
 func appendNames(b []byte, flags uint64) ([]byte, error) {
@@ -71,6 +84,7 @@ func appendNames(b []byte, flags uint64) ([]byte, error) {
 	}
 	if runtime.GOARCH == "arm64" {
 		names[24] = "bt" // nearly all code of a recent distribution has it
+		flags &^= mayBeTagged()
 	}
 	for ; flags != 0; flags &= flags - 1 {
 		bit := bits.TrailingZeros64(flags)

@@ -7,6 +7,7 @@ import (
 	"math"
 	"os"
 	"os/exec"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -69,7 +70,7 @@ func TestWhatIsNotKnownIsNotGuessed(t *testing.T) {
 	r := open(t)
 	_, err := r.Of(math.MaxInt32)
 	require.Error(t, err, "no such process")
-	const shadowStack = 1 << 37
+	shadowStack := map[string]uint64{"amd64": 1 << 37, "arm64": 1 << 38}[runtime.GOARCH]
 	_, err = appendNames(nil, 1|shadowStack)
 	require.ErrorIs(t, err, ErrUnknown)
 	require.ErrorContains(t, r.try(sample{"wf", private, unix.MADV_DONTDUMP}), "is said to have", "a kernel that has other bits")
