@@ -126,6 +126,19 @@ func (s *scriptPod) timers() (sorted []time.Duration) {
 	return sorted
 }
 
+// timersFor returns the timer of each deadline. The script's deadlines are 1000 seconds apart.
+func (s *scriptPod) timersFor(deadlines []time.Duration) (found []time.Duration) {
+	s.Helper()
+	timers := s.timers()
+	for _, d := range deadlines {
+		i, _ := slices.BinarySearch(timers, d)
+		require.Less(s, i, len(timers))
+		require.Less(s, timers[i]-d, 500*time.Second, "no timer for the wait until %v", d)
+		found = append(found, timers[i])
+	}
+	return found
+}
+
 func durations(t *testing.T, pattern, text string) (all []time.Duration) {
 	t.Helper()
 	for _, match := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
@@ -139,7 +152,8 @@ func durations(t *testing.T, pattern, text string) (all []time.Duration) {
 // keepWaits is TestSleepingCallsContinue of test/host.
 func (w *world) keepWaits(t *testing.T) {
 	s := w.script(t, "waits", "", scriptContainer("main", "waits", ""))
-	deadlines := durations(t, `DEADLINE (\d+)`, s.await("PAUSED 1"))
+	output := s.await("PAUSED 1")
+	deadlines, polls := durations(t, `DEADLINE (\d+)`, output), durations(t, `DEADLINE (\d+) poll`, output)
 	require.Len(t, deadlines, 14)
 	start := time.Now()
 	s.during("true")
@@ -149,11 +163,13 @@ func (w *world) keepWaits(t *testing.T) {
 	late := time.Since(start) / slowdown // a wait that starts again in the last move ends later than this
 	s.move("h1", "post-copy")
 	s.await("FINISHED")
-	timers := s.timers()
-	for _, d := range deadlines {
-		i, _ := slices.BinarySearch(timers, d)
-		require.Less(t, i, len(timers))
-		require.Less(t, timers[i]-d, late/3, "the wait until %v", d)
+	for i, at := range s.timersFor(deadlines) {
+		limit := late / 10
+		if slices.Contains(polls, deadlines[i]) { // poll is ppoll here, whose timeout stands still in each pause, as on amd64
+			limit = late
+		}
+		t.Logf("the wait until %v ends %v later, of at most %v", deadlines[i], at-deadlines[i], limit)
+		require.Less(t, at-deadlines[i], limit)
 	}
 	s.finish()
 }
