@@ -58,7 +58,7 @@ func (r *Reader) list(pid int) ([]mapping, error) {
 		if err != nil && (!errors.Is(err, io.EOF) || len(all) == 0) {
 			return nil, err
 		}
-		m := mapping{binary.NativeEndian.Uint64(b[:]), binary.NativeEndian.Uint64(b[8:]), binary.NativeEndian.Uint64(b[16:])}
+		m := mapping{binary.NativeEndian.Uint64(b[:]), binary.NativeEndian.Uint64(b[8:]), binary.NativeEndian.Uint64(b[16:]) &^ r.ignored}
 		if err != nil || m.end <= last { // some kernels restart the iteration endlessly
 			return all, nil
 		}

@@ -22,6 +22,7 @@ var ErrUnknown = errors.New("a mapping has a flag that isn't known")
 type Reader struct {
 	program *ebpf.Program
 	assumed uint64 // flags that this kernel doesn't record, so every mapping is assumed to have them
+	ignored uint64 // flags that smaps doesn't show
 }
 
 // Open creates a Reader and tests it on this process, which takes about 50 ms. It needs root and Linux 6.1 with BTF. The caller
@@ -31,7 +32,7 @@ func Open() (*Reader, error) {
 	if err != nil {
 		return nil, fmt.Errorf("loading what lists mappings: %w", err)
 	}
-	r := &Reader{program: program}
+	r := &Reader{program: program, ignored: mayBeTagged()}
 	if err := r.prove(); err != nil {
 		return nil, errors.Join(fmt.Errorf("trying what lists mappings: %w", err), r.Close())
 	}
@@ -66,6 +67,9 @@ const maybeGuard = 1 << 11
 // mayBeTagged returns arm64's VM_MTE_ALLOWED, which every heap and stack has and smaps does not show. It is bit 37 since Linux 6.12.
 // Its earlier bit 33 is now part of a protection key, on a CPU that has those.
 func mayBeTagged() uint64 {
+	if runtime.GOARCH != "arm64" {
+		return 0
+	}
 	const hwcap2, protectionKeys = 26, 1 << 63 // AT_HWCAP2, HWCAP2_POE
 	auxv, err := unix.Auxv()
 	if err != nil || slices.ContainsFunc(auxv, func(a [2]uintptr) bool { return a[0] == hwcap2 && uint64(a[1])&protectionKeys != 0 }) {
@@ -84,7 +88,6 @@ func appendNames(b []byte, flags uint64) ([]byte, error) {
 	}
 	if runtime.GOARCH == "arm64" {
 		names[24] = "bt" // nearly all code of a recent distribution has it
-		flags &^= mayBeTagged()
 	}
 	for ; flags != 0; flags &= flags - 1 {
 		bit := bits.TrailingZeros64(flags)
