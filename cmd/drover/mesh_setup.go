@@ -197,7 +197,7 @@ func awaitMesh(ctx context.Context, c configs.Config) (alive int, err error) {
 	defer tick.Stop()
 	for {
 		var status api.Status
-		known, notListed := registered(ctx, client, c.Node) // first, so that the status counts this node
+		known, listErr := registered(ctx, client, c.Node) // first, so that the status counts this node
 		status, err = client.GetStatus(ctx)
 		switch {
 		case err == nil && status.Leader == "":
@@ -205,7 +205,7 @@ func awaitMesh(ctx context.Context, c configs.Config) (alive int, err error) {
 		case err == nil && known:
 			return status.NodesAlive, nil
 		case err == nil:
-			err = notListed
+			err = listErr
 		}
 		select {
 		case <-ctx.Done():

@@ -165,7 +165,7 @@ func (w *world) keepWaits(t *testing.T) {
 	s.await("FINISHED")
 	for i, at := range s.timersFor(deadlines) {
 		limit := late / 10
-		if slices.Contains(polls, deadlines[i]) { // poll is ppoll here, whose timeout stands still in each pause, as on amd64
+		if slices.Contains(polls, deadlines[i]) { // poll is ppoll here, and each pause extends its timeout, as on amd64
 			limit = late
 		}
 		t.Logf("the wait until %v ends %v later, of at most %v", deadlines[i], at-deadlines[i], limit)
