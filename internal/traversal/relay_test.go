@@ -39,6 +39,7 @@ func (s *served) ping(n *node) []byte {
 	return s.secretOf(n).seal(message{kind: kindPing, from: n.Addr, id: s.lastID, direct: true})
 }
 
+// wrapped computes a shared key, which is too slow to repeat for each packet of a flood.
 func (s *served) wrapped(from, to *node, payload []byte) []byte {
 	return append(appendHeader(nil, s.secretOf(from).tag, to.Addr), payload...)
 }
@@ -112,14 +113,15 @@ func TestRateLimitSparesSmallPackets(t *testing.T) {
 	plan := s.plan(s.at)
 	plan.Rate = 1e6
 	s.at.relay.Set(plan)
+	flood, small := s.wrapped(s.a, s.b, data(1000)), s.wrapped(s.b, s.a, data(smallPacket))
 	large := 0
 	for range 10_000 { // ten times the rate, for a second
 		s.now = s.now.Add(100 * time.Microsecond)
-		large += len(s.from(s.a.public, s.wrapped(s.a, s.b, data(1000))))
+		large += len(s.from(s.a.public, flood))
 	}
 	require.InEpsilon(t, 1e6, large, 0.1)
 	for range 1000 {
-		require.NotNil(t, s.from(s.b.public, s.wrapped(s.b, s.a, data(smallPacket))))
+		require.NotNil(t, s.from(s.b.public, small))
 	}
 }
 
@@ -128,12 +130,13 @@ func TestRateLimitIsSharedBetweenPairs(t *testing.T) {
 	plan := s.plan(s.at)
 	plan.Rate = 1e6
 	s.at.relay.Set(plan)
+	fromA, fromB := s.wrapped(s.a, s.b, data(1000)), s.wrapped(s.b, s.a, data(1000))
 	// a always sends ten times the rate, for ten seconds.
 	carry := func(bEvery int) (a, b int) {
 		for i := range 100_000 {
 			s.now = s.now.Add(100 * time.Microsecond)
-			if a += len(s.from(s.a.public, s.wrapped(s.a, s.b, data(1000)))); i%bEvery == 0 {
-				b += len(s.from(s.b.public, s.wrapped(s.b, s.a, data(1000))))
+			if a += len(s.from(s.a.public, fromA)); i%bEvery == 0 {
+				b += len(s.from(s.b.public, fromB))
 			}
 		}
 		return a, b
