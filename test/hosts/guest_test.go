@@ -134,9 +134,9 @@ func machine() string { return map[string]string{"amd64": "x86_64"}[runtime.GOAR
 func (g *guest) command() ([]string, error) {
 	usr := g.qemu()
 	libraries := filepath.Join(usr, "lib", machine()+"-linux-gnu")
-	system, board, console, memory := "x86_64", "q35", "ttyS0", "1024"
-	if g.image.arch == "arm64" { // the largest pod's images must fit into /run, which is a fifth of the memory
-		system, board, console, memory = "aarch64", "virt", "ttyAMA0", "2048"
+	system, board, console := "x86_64", "q35", "ttyS0"
+	if g.image.arch == "arm64" {
+		system, board, console = "aarch64", "virt", "ttyAMA0"
 	}
 	loaders, err := filepath.Glob(filepath.Join(libraries, "ld-linux-*.so.*"))
 	if err != nil || len(loaders) != 1 {
@@ -150,12 +150,12 @@ func (g *guest) command() ([]string, error) {
 	if g.tap == nil {
 		kernel = append(kernel, "ip=10.0.2.15::10.0.2.2:255.255.255.0::eth0:off", "ip="+g.address()+":::255.255.255.0::eth1:off")
 		own = []string{
-			"-m", memory, "-drive", disk(g.cargo, ",readonly=on"),
+			"-drive", disk(g.cargo, ",readonly=on"),
 			"-netdev", fmt.Sprintf("dgram,id=peer,local.type=unix,local.path=%s,remote.type=unix,remote.path=%s", g.link(g.slot), g.link(3-g.slot)),
 		}
 	} else {
 		kernel = append(kernel, "ip=10.0.2.15:::255.255.255.0::eth0:off", "ip="+g.address()+"::"+gateway+":255.255.255.0::eth1:off")
-		own = []string{"-m", "2048", "-netdev", "tap,id=peer,fd=3"}
+		own = []string{"-netdev", "tap,id=peer,fd=3"}
 	}
 	if g.clock != nil && g.image.arch == "amd64" {
 		kernel = append(kernel, g.clock.kernelArguments()...)
@@ -167,6 +167,7 @@ func (g *guest) command() ([]string, error) {
 		[]string{loaders[0], "--library-path", libraries, filepath.Join(usr, "bin/qemu-system-"+system)},
 		[]string{"-L", filepath.Join(usr, "share/qemu"), "-L", filepath.Join(usr, "share/seabios")},
 		[]string{"-machine", board + ",accel=tcg", "-cpu", g.cpu, "-smp", "1"},
+		[]string{"-m", "2048"}, // the largest pod's memory must fit into /run, which gets a fifth of this
 		[]string{"-nodefaults", "-no-reboot", "-display", "none", "-device", "virtio-rng-pci"},
 		[]string{"-kernel", g.image.file("vmlinuz" + g.kernel), "-initrd", g.image.file("initrd" + g.kernel), "-append", strings.Join(kernel, " ")},
 		[]string{"-drive", disk(g.file("disk"), ",cache=unsafe")},
