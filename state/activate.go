@@ -49,6 +49,9 @@ func (c Activate) apply(m *Machine) Result {
 func (m *Machine) activate(g Migration) {
 	pod := table.At(m.t.pods, g.Pod)
 	pod.Node, pod.Epoch = g.Target, g.Epoch
+	if pod.Sleep != nil && pod.Sleep.NeedsRoom {
+		pod.Sleep = &Sleep{Since: pod.Sleep.Since, HasRoom: true}
+	}
 	m.putPod(pod)
 	m.usePermit(PermitMove, pod.Name)
 	m.placeVolumes(pod)

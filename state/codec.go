@@ -184,6 +184,8 @@ func (e envelope) command() (Command, error) {
 		return strict[SetNetwork](e.Body)
 	case KindRecordRebalance:
 		return strict[RecordRebalance](e.Body)
+	case KindReportSleep:
+		return strict[ReportSleep](e.Body)
 	case KindReportReadiness:
 		return strict[ReportReadiness](e.Body)
 	case KindRaiseFeatureLevel:

@@ -64,6 +64,7 @@ func everyCommand() []Command {
 		UseCopy{"left-1-data", "old"},
 		DisruptPod{"web", "u1", []string{"u2"}},
 		ImportVolume{"data", "ams", "import-1"},
+		ReportSleep{"ams", "u-1", 1, &Sleep{time.Unix(1, 0).UTC(), true, true, true}},
 		DeleteCopy{"left-1-data"},
 		ReportCopy{"left-1-data", "ams", 1, true, true, "old"},
 		FailoverUpdate{"redis", "u-1", "ams", 3, time.Unix(1, 5).UTC()},

@@ -76,6 +76,7 @@ const (
 	KindUseCopy           Kind = "UseCopy"
 	KindDisruptPod        Kind = "DisruptPod"
 	KindImportVolume      Kind = "ImportVolume"
+	KindReportSleep       Kind = "ReportSleep"
 	KindDeleteCopy        Kind = "DeleteCopy"
 	KindReportCopy        Kind = "ReportCopy"
 	KindFailoverUpdate    Kind = "FailoverUpdate"

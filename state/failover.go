@@ -118,7 +118,7 @@ func (m *Machine) reincarnate(pod Pod, node string, epoch uint64, o Origin) Pod 
 	pod.Node, pod.Epoch, pod.Migration, pod.DrainedFrom, pod.Origin = node, epoch, "", "", &o
 	m.setReady(pod.UID, false)
 	if o.Kind != OriginFrozen {
-		pod.Standby = pod.Standby.settings() // the standby belongs to the previous incarnation
+		pod.Standby, pod.Sleep = pod.Standby.settings(), nil // both belong to the previous incarnation
 	}
 	return pod
 }

@@ -22,6 +22,7 @@ type indexes struct {
 	podsByVolume  nameIndex
 	volumesByNode nameIndex
 	usage         table.Map[string, nodeUsage] // of the nodes that have pods
+	needRoom      table.Map[string, struct{}]  // the pods with [Sleep.NeedsRoom]
 	open          table.Map[string, struct{}]  // IDs of the open migrations
 
 	podMeta        table.Map[string, podMeta]
@@ -62,6 +63,11 @@ func (m *Machine) putPod(pod Pod) {
 	if pod.Stopped || pod.Deleting && t.level < LevelWorkloads {
 		m.setReady(pod.UID, false)
 	}
+	if pod.Sleep != nil && pod.Sleep.NeedsRoom {
+		table.Put(&t.needRoom, pod.Name, struct{}{})
+	} else if table.Has(t.needRoom, pod.Name) {
+		table.Remove(&t.needRoom, pod.Name)
+	}
 	if !existed || !bytes.Equal(old.Manifest, pod.Manifest) {
 		t.indexMeta(pod)
 	}
@@ -79,7 +85,7 @@ func (m *Machine) putPod(pod Pod) {
 			t.podsByVolume.add(volume, pod.Name)
 		}
 		t.indexPlacement(pod)
-	case old.Node != pod.Node || old.Migration != pod.Migration || old.DrainedFrom != pod.DrainedFrom:
+	case old.Node != pod.Node || old.Migration != pod.Migration || old.DrainedFrom != pod.DrainedFrom || old.LendsMemory() != pod.LendsMemory():
 		t.unindexPlacement(old)
 		t.indexPlacement(pod)
 	}
@@ -117,6 +123,7 @@ func (m *Machine) dropPod(pod Pod) {
 	t.indexCopies(pod.Name, pod, Pod{})
 	m.setReady(pod.UID, false)
 	table.Remove(&t.podMeta, pod.Name)
+	table.Remove(&t.needRoom, pod.Name)
 	table.Remove(&t.bounded, pod.Name)
 	table.Remove(&t.antiAffinity, pod.Name)
 	table.Remove(&t.podByUID, pod.UID)
@@ -153,7 +160,7 @@ func (t *tables) unindexPlacement(pod Pod) {
 // countUsage adds a pod to the usage of a node (sign 1), or subtracts it (sign -1).
 func (t *tables) countUsage(node string, pod Pod, sign int) {
 	u := table.At(t.usage, node)
-	u.count(pod.Needs, pod.Node == node, sign)
+	u.count(pod.held(), pod.Node == node, sign)
 	if pod.NeedsLease() {
 		u.leased += sign
 	}

@@ -44,9 +44,11 @@ const (
 	LevelHandover FeatureLevel = 12
 	// LevelOperations adds [ObjectCronJob] with [StatusChange.LastRun], [ObjectRevision] and [ImportVolume].
 	LevelOperations FeatureLevel = 13
+	// LevelSleep adds [ReportSleep] and [Pod.Sleep].
+	LevelSleep FeatureLevel = 14
 
 	// MaxFeatureLevel is the highest level that this build understands. A command's result must never depend on it.
-	MaxFeatureLevel = LevelOperations
+	MaxFeatureLevel = LevelSleep
 )
 
 // levelMark precedes the level at the end of [Node.Version]. Agents of the first release reject unknown fields but accept any version,

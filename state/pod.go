@@ -38,6 +38,8 @@ type Pod struct {
 	Stopped bool `json:"stopped,omitempty"`
 	// StopReason tells the user why drover has stopped the pod. It is "" if a user has.
 	StopReason string `json:"stopReason,omitempty"`
+	// Sleep is nil unless the pod sleeps.
+	Sleep *Sleep `json:"sleep,omitempty"`
 	// FreshRoots means that a container restarts on a fresh root file system after its own exit. [CreatePod] sets it for an applied
 	// pod from [LevelWorkloads] on. Other pods may rely on keeping their files.
 	FreshRoots bool `json:"freshRoots,omitempty"`

@@ -109,7 +109,7 @@ func (m *rebalanceMesh) problem() score.Problem {
 	for i, pod := range m.pods {
 		use, movable := m.Measured.Use[pod.Name], m.movable(pod)
 		p.Pods = append(p.Pods, score.Pod{
-			Node: m.nodeIndex[s.destination(pod)], Request: pod.Needs.requests().amount(), Use: use.peak().amount(),
+			Node: m.nodeIndex[s.destination(pod)], Request: pod.held().requests().amount(), Use: use.peak().amount(),
 			Bytes: use.stateBytes(), Movable: movable, Misplaced: movable && m.Misplaced(i),
 		})
 	}

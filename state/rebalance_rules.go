@@ -21,7 +21,7 @@ const (
 func (m *rebalanceMesh) scheduler(i int, moves []score.Move) scheduler {
 	pod := &m.pods[i]
 	s := scheduler{
-		Request: Request{Pod: pod, Needs: pod.Needs, Ready: m.Ready, Measured: m.Measured},
+		Request: Request{Pod: pod, Needs: pod.held(), Ready: m.Ready, Measured: m.Measured},
 		view:    m.draft.View(), meta: m.metas[i], from: m.nodes[m.nodeIndex[pod.Node]],
 	}
 	if !m.related(i) {

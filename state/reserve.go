@@ -61,7 +61,7 @@ func (c Reserve) apply(m *Machine) Result {
 	}
 	v := m.View()
 	group, _ := v.Group(c.Group)
-	if reason := cmp.Or(v.Closed(c.Target, pod.UID, pod.Needs), v.checkAntiAffinity(pod, c.Target), v.checkCompany(pod, c.Target, group)); reason != "" {
+	if reason := cmp.Or(v.Closed(c.Target, pod.UID, pod.held()), v.checkAntiAffinity(pod, c.Target), v.checkCompany(pod, c.Target, group)); reason != "" {
 		return m.refuse(pod.Name, "", "%s", reason)
 	}
 	if reason := m.joinGroup(c); reason != "" {

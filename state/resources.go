@@ -108,7 +108,7 @@ func (v View) allocations(uid string, planned map[string]string) map[string]Allo
 	for other, node := range planned {
 		if pod, ok := v.PodByUID(other); ok && other != uid && !slices.Contains(v.t.nodesOf(pod), node) {
 			a := taken[node]
-			a.add(pod.Needs)
+			a.add(pod.held())
 			taken[node] = a
 		}
 	}
@@ -119,7 +119,7 @@ func (v View) allocations(uid string, planned map[string]string) map[string]Allo
 func (v View) allocation(node, uid string) Allocation {
 	a := table.At(v.t.usage, node).Allocation
 	if pod, ok := v.PodByUID(uid); ok && slices.Contains(v.t.nodesOf(pod), node) {
-		a.count(pod.Needs, pod.Node == node, -1)
+		a.count(pod.held(), pod.Node == node, -1)
 	}
 	return a
 }

@@ -128,7 +128,10 @@ func newScheduler(v View, r Request) scheduler {
 		s.meta = metaOf(r.Manifest)
 		return s
 	}
-	s.Needs, s.from = r.Pod.Needs, table.At(v.t.nodes, r.Pod.Node)
+	s.Needs, s.from = r.Pod.held(), table.At(v.t.nodes, r.Pod.Node)
+	if r.Fresh { // it starts awake
+		s.Needs = r.Pod.Needs
+	}
 	s.meta = v.metaFor(*r.Pod)
 	return s
 }

@@ -47,6 +47,9 @@ func (c StopPod) apply(m *Machine) Result {
 		pod.Standby = pod.Standby.settings()
 		pod.Standby.Run++
 	}
+	if c.Stopped {
+		pod.Sleep = nil
+	}
 	m.abortColdMoves(pod.UID)
 	pod.Stopped, pod.StopReason = c.Stopped, clip(c.Reason, maxReason)
 	m.putPod(pod)

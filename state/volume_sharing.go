@@ -131,6 +131,9 @@ func (m *Machine) outdateStandbyCopies(pod Pod, restored bool) {
 // CheckStandby returns why the other users of a pod's volumes rule out a standby, or "". A standby freezes only its own pod, and a
 // failover fences only that.
 func (v View) CheckStandby(pod Pod) (reason string) {
+	if pod.Sleep != nil {
+		return fmt.Sprintf("pod %s is asleep, and a standby is taken from the running pod: run drover pod wake %[1]s", pod.Name)
+	}
 	for _, name := range pod.Needs.Volumes {
 		for _, user := range v.beside(pod, name) {
 			switch {
