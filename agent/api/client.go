@@ -49,6 +49,7 @@ type Client struct {
 	objects     droverv1connect.ObjectsClient
 	workloads   droverv1connect.WorkloadsClient
 	ports       droverv1connect.PortsClient
+	sleeping    droverv1connect.SleepingClient
 }
 
 var _ API = (*Client)(nil)
@@ -108,6 +109,7 @@ func newClient(client *http.Client, url string, t target, options ...connect.Cli
 		objects:     droverv1connect.NewObjectsClient(client, url, append(options, connect.WithReadMaxBytes(maxObjectsMessage))...),
 		workloads:   droverv1connect.NewWorkloadsClient(client, url, append(options, connect.WithReadMaxBytes(maxObjectsMessage))...),
 		ports:       droverv1connect.NewPortsClient(client, url, options...),
+		sleeping:    droverv1connect.NewSleepingClient(client, url, options...),
 	}
 }
 

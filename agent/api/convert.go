@@ -14,7 +14,7 @@ func podToProto(p Pod) *droverv1.Pod {
 		Name: p.Name, Namespace: p.Namespace, Uid: p.UID, Address: p.Address, Addresses: p.Addresses, Node: p.Node, Site: p.Site,
 		Epoch: p.Epoch, Phase: string(p.Phase), Status: p.Summary(), Migration: p.Migration, Created: timeToProto(p.Created),
 		Reason: p.Reason, Manifest: p.Manifest, Containers: each(p.Containers, containerToProto),
-		Failover: p.Failover, Origin: originToProto(p.Origin), Standby: standbyToProto(p.Standby),
+		Failover: p.Failover, Origin: originToProto(p.Origin), Standby: standbyToProto(p.Standby), Sleep: sleepToProto(p.Sleep),
 	}
 }
 
@@ -24,7 +24,7 @@ func podFromProto(p *droverv1.Pod) Pod {
 		Node: p.GetNode(), Site: p.GetSite(), Epoch: p.GetEpoch(), Phase: PodPhase(p.GetPhase()), Migration: p.GetMigration(),
 		Created: timeFromProto(p.GetCreated()), Reason: p.GetReason(),
 		Manifest: p.GetManifest(), Containers: each(p.GetContainers(), containerFromProto),
-		Failover: p.GetFailover(), Origin: originFromProto(p.GetOrigin()), Standby: standbyFromProto(p.GetStandby()),
+		Failover: p.GetFailover(), Origin: originFromProto(p.GetOrigin()), Standby: standbyFromProto(p.GetStandby()), Sleep: sleepFromProto(p.GetSleep()),
 	}
 	out.Status = cmp.Or(p.GetStatus(), out.Summary()) // an older agent sends none
 	return out

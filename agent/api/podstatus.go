@@ -24,9 +24,9 @@ func (c Container) BacksOff() bool {
 	return !c.NextRestart.IsZero() && c.NextRestart.After(c.LastExit.At)
 }
 
-// Ready reports whether the pod runs, and all of its containers and sidecars are ready.
+// Ready reports whether the pod runs or sleeps, and all of its containers and sidecars are ready.
 func (p Pod) Ready() bool {
-	return (p.Phase == PodRunning || p.Phase == PodMigrating) && len(p.UnreadyContainers()) == 0
+	return (p.Phase == PodRunning || p.Phase == PodMigrating || p.Phase == PodSleeping) && len(p.UnreadyContainers()) == 0
 }
 
 // UnreadyContainers returns the names of the containers and sidecars that are not ready.
@@ -50,6 +50,9 @@ func (p Pod) Restarts() (n int) {
 // Summary returns the pod's phase. For a pending or running pod it returns what the pod waits for, if anything, in kubectl's
 // words: CrashLoopBackOff, the reason of an exit, or the progress of its init containers, as in Init:1/2.
 func (p Pod) Summary() string {
+	if p.Phase == PodSleeping && p.Sleep != nil && p.Sleep.Problem != "" {
+		return WakeFailed
+	}
 	if p.Phase != PodPending && p.Phase != PodRunning {
 		return string(p.Phase)
 	}

@@ -21,7 +21,8 @@ type Pod struct {
 	Failover   string      `json:"failover"` // what becomes of it when its node is lost: "restart", or "": it waits for it
 	Origin     *Origin     `json:"origin,omitempty"`
 	Standby    *Standby    `json:"standby,omitempty"` // nil if none is kept
-	Manifest   []byte      `json:"-"`                 // JSON, only from GetPod
+	Sleep      *Sleep      `json:"sleep,omitempty"`
+	Manifest   []byte      `json:"-"` // JSON, only from GetPod
 }
 
 // Origin says how a pod's present life began, if not with its creation.
@@ -58,7 +59,7 @@ type Container struct {
 	Init     bool     `json:"init"`
 	Image    string   `json:"image"`     // as the manifest names it
 	Layers   []string `json:"layers"`    // "sha256:<hex>", the lowest first; not from ListPods
-	State    string   `json:"state"`     // Created, Running, Frozen or Exited; "" if only its node knows
+	State    string   `json:"state"`     // Created, Running, Frozen, Sleeping or Exited; "" if only its node knows
 	PID      int      `json:"pid"`       // on its node; 0 if it has no process
 	ExitCode int      `json:"exit_code"` // of one that has exited
 	Restarts int      `json:"restarts"`
@@ -92,6 +93,7 @@ const (
 	PodSucceeded   PodPhase = "Succeeded"
 	PodFailed      PodPhase = "Failed"
 	PodStopped     PodPhase = "Stopped"
+	PodSleeping    PodPhase = "Sleeping"
 	PodUnknown     PodPhase = "Unknown"
 )
 

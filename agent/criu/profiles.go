@@ -125,3 +125,8 @@ func filteredByLeader(images string) (map[string]bool, error) {
 	})
 	return threads, errors.Join(append(errs, err)...)
 }
+
+// Confine does to a container's images what a restore with that [RestoreOptions.Confine] does first.
+func Confine(images string, confine func(Confinement) (label string, err error)) error {
+	return setProfiles(images, confine)
+}

@@ -230,6 +230,9 @@ func (a *Arrivals) authorise(ctx context.Context, peer string, p Plan) (Plan, er
 		if !slices.Equal(pod.Borrowed, p.Pod.Borrowed) { // a volume would be sent twice, or not at all
 			return p, false, fmt.Errorf("a pod that shares a volume with %s has just started or stopped: try again", m.Pod)
 		}
+		if (pod.Sleep == nil) != (p.Pod.Sleep == nil) {
+			return p, false, fmt.Errorf("pod %s has just fallen asleep or woken: try again", m.Pod)
+		}
 		if s := pod.Standby; p.Standby != "" && (s == nil || s.Checkpoint != p.Standby) {
 			return p, false, fmt.Errorf("the mesh has no standby %s of pod %s", p.Standby, m.Pod)
 		}

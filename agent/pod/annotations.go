@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/drover-mesh/drover/agent/internal/podconfig/sleeppolicy"
 	"github.com/drover-mesh/drover/agent/internal/podconfig/staleness"
 	"github.com/drover-mesh/drover/agent/internal/preserve"
 	"github.com/drover-mesh/drover/state"
@@ -77,6 +78,9 @@ func annotationChecks() map[string]func(value string) string {
 			return ""
 		}
 	}
+	for _, key := range sleeppolicy.Keys() {
+		checks[key] = func(value string) string { return sleeppolicy.Check(key, value) }
+	}
 	return checks
 }
 
@@ -131,6 +135,19 @@ func (m *Manifest) Standby() *state.Standby {
 	return s
 }
 
+// SleepBlocker returns what in the manifest keeps the pod from sleeping, or "".
+func (m *Manifest) SleepBlocker() string {
+	if m.Failover() == state.FailoverStandby {
+		return "it fails over to a standby, which is taken from the running pod"
+	}
+	for _, v := range m.Volumes() {
+		if v.Kind == HostVolume {
+			return fmt.Sprintf("its volume %s is the hostPath %s, whose files could change meanwhile", v.Name, v.Path)
+		}
+	}
+	return ""
+}
+
 // validateAnnotations rejects unknown keys and invalid values under drover.dev/, so that a typo is not silently
 // ignored.
 func (e *ManifestError) validateAnnotations(m *Manifest) {
@@ -164,6 +181,9 @@ func (e *ManifestError) validateAnnotations(m *Manifest) {
 		e.add(at+outputKey, "only for pods that fail over to a standby: set %s: %s", failoverKey, state.FailoverStandby)
 	case s.Every > state.MaxCommit:
 		e.add(at+standbyKey, "with %s the pod's output is delayed by this interval, so it must be at most %s", outputKey, state.MaxCommit)
+	}
+	if why := m.SleepBlocker(); why != "" && m.pod.Annotations[sleeppolicy.AfterKey] != "" {
+		e.add(at+sleeppolicy.AfterKey, "the pod can't sleep: %s", why)
 	}
 	if why := m.Needs().Pinned; why != "" && m.Standby() != nil {
 		e.add("metadata.annotations", "no other node can keep a standby of the pod: %s", why)

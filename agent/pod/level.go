@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 
+	"github.com/drover-mesh/drover/agent/internal/podconfig/sleeppolicy"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -44,6 +45,9 @@ func (m *Manifest) Requires() (level state.FeatureLevel, feature string) {
 
 // TemplateRequires is like [Manifest.Requires], for a pod or template in a mesh that has [state.LevelObjects].
 func TemplateRequires(annotations map[string]string, spec *corev1.PodSpec) (level state.FeatureLevel, feature string) {
+	if level, feature = AnnotationsRequire(annotations); level > state.LevelWorkloads {
+		return level, feature
+	}
 	for _, c := range slices.Concat(spec.InitContainers, spec.Containers) {
 		var names []string
 		for _, v := range c.Env {
@@ -56,11 +60,16 @@ func TemplateRequires(annotations map[string]string, spec *corev1.PodSpec) (leve
 			return state.LevelWorkloads, fmt.Sprintf("the variable name %.64q", names[i])
 		}
 	}
-	return AnnotationsRequire(annotations)
+	return level, feature
 }
 
 // AnnotationsRequire is like [Manifest.Requires], for the annotations of a pod or a template alone.
 func AnnotationsRequire(annotations map[string]string) (level state.FeatureLevel, feature string) {
+	for _, key := range sleeppolicy.Keys() {
+		if _, set := annotations[key]; set {
+			return state.LevelSleep, "a pod with the annotation " + key
+		}
+	}
 	for _, key := range policyKeys() {
 		if _, set := annotations[key]; set {
 			return state.LevelPlacement, "a pod with the annotation " + key

@@ -14,7 +14,7 @@ import (
 )
 
 // More states of TCP sockets (net/tcp_states.h).
-const tcpEstablished, tcpSynSent, tcpFinWait1, tcpFinWait2, tcpCloseWait, tcpLastAck, tcpClosing = 1, 2, 4, 5, 8, 9, 11
+const tcpEstablished, tcpSynSent, tcpFinWait1, tcpFinWait2, tcpTimeWait, tcpCloseWait, tcpLastAck, tcpClosing = 1, 2, 4, 5, 6, 8, 9, 11
 
 // finSent are the states of a socket that waits for its peer after a close or a shutdown.
 const finSent = 1<<tcpFinWait1 | 1<<tcpFinWait2 | 1<<tcpLastAck | 1<<tcpClosing

@@ -63,6 +63,13 @@ func (c *Cutover) Undivert() error {
 	return c.ep.use(func() error { return c.r.divert(c.ep, netip.Addr{}) })
 }
 
+// Diverted reports whether Divert is in effect.
+func (c *Cutover) Diverted() bool {
+	c.r.mu.Lock()
+	defer c.r.mu.Unlock()
+	return c.ep.diverted.IsValid()
+}
+
 // divert routes the pod's packets to another node, or to the local pod if to is the zero address. The caller holds op.
 func (r *Router) divert(ep *endpoint, to netip.Addr) error {
 	if err := r.note(ep, func(s *state) { s.diverted = to }); err != nil {

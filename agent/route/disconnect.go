@@ -106,8 +106,13 @@ func (d tcpDiag) request(kind, flags int, body []byte) *nl.NetlinkRequest {
 // bound to a port count as closed: a socket that CRIU restored stays bound after its connection is destroyed.
 func (d tcpDiag) connections(family uint8) ([]connectionID, error) {
 	const synReceived, timeWait, closed, newSynReceived, boundInactive = 3, 6, 7, 12, 13 // net/tcp_states.h
+	return d.inStates(family, ^uint32(1<<tcpListen|1<<synReceived|1<<timeWait|1<<closed|1<<newSynReceived|1<<boundInactive))
+}
+
+// inStates lists the TCP sockets in a set of states.
+func (d tcpDiag) inStates(family uint8, states uint32) ([]connectionID, error) {
 	body := diagBody(family)
-	nl.NativeEndian().PutUint32(body[4:], ^uint32(1<<tcpListen|1<<synReceived|1<<timeWait|1<<closed|1<<newSynReceived|1<<boundInactive))
+	nl.NativeEndian().PutUint32(body[4:], states)
 	answers, err := d.request(diagRequest, unix.NLM_F_DUMP, body).Execute(unix.NETLINK_INET_DIAG, 0)
 	if err != nil {
 		return nil, fmt.Errorf("listing them: %w", err)

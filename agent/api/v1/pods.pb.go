@@ -54,7 +54,9 @@ type Pod struct {
 	// The STATUS column of drover pod ls: the phase, or what a pending or running pod waits for, such as CrashLoopBackOff.
 	Status string `protobuf:"bytes,21,opt,name=status,proto3" json:"status,omitempty"`
 	// Empty for the namespace "default". Otherwise the name ends with it.
-	Namespace     string `protobuf:"bytes,22,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Namespace string `protobuf:"bytes,22,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	// Unset for a pod that has nothing to do with sleep, and if its node does not answer.
+	Sleep         *Sleep `protobuf:"bytes,23,opt,name=sleep,proto3" json:"sleep,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -215,6 +217,144 @@ func (x *Pod) GetNamespace() string {
 	return ""
 }
 
+func (x *Pod) GetSleep() *Sleep {
+	if x != nil {
+		return x.Sleep
+	}
+	return nil
+}
+
+// Sleep says whether a pod sleeps, and why. The texts are for people.
+type Sleep struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// How long it must be idle; 0 if it sleeps only on request.
+	AfterSeconds int64                  `protobuf:"varint,1,opt,name=after_seconds,json=afterSeconds,proto3" json:"after_seconds,omitempty"`
+	Asleep       bool                   `protobuf:"varint,2,opt,name=asleep,proto3" json:"asleep,omitempty"`
+	Since        *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=since,proto3" json:"since,omitempty"`
+	// On disk.
+	Bytes int64 `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// It should wake, and waits for a node with enough memory.
+	NeedsRoom bool `protobuf:"varint,5,opt,name=needs_room,json=needsRoom,proto3" json:"needs_room,omitempty"`
+	// Why its last wake has failed.
+	Problem string `protobuf:"bytes,6,opt,name=problem,proto3" json:"problem,omitempty"`
+	// What it did last, and when.
+	KeptAwakeBy string                 `protobuf:"bytes,7,opt,name=kept_awake_by,json=keptAwakeBy,proto3" json:"kept_awake_by,omitempty"`
+	ActiveAt    *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=active_at,json=activeAt,proto3" json:"active_at,omitempty"`
+	// Its last wake on this node, since the agent started.
+	WokenBy       string                 `protobuf:"bytes,9,opt,name=woken_by,json=wokenBy,proto3" json:"woken_by,omitempty"`
+	WokeAt        *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=woke_at,json=wokeAt,proto3" json:"woke_at,omitempty"`
+	WakeMs        float64                `protobuf:"fixed64,11,opt,name=wake_ms,json=wakeMs,proto3" json:"wake_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Sleep) Reset() {
+	*x = Sleep{}
+	mi := &file_pods_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Sleep) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Sleep) ProtoMessage() {}
+
+func (x *Sleep) ProtoReflect() protoreflect.Message {
+	mi := &file_pods_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Sleep.ProtoReflect.Descriptor instead.
+func (*Sleep) Descriptor() ([]byte, []int) {
+	return file_pods_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Sleep) GetAfterSeconds() int64 {
+	if x != nil {
+		return x.AfterSeconds
+	}
+	return 0
+}
+
+func (x *Sleep) GetAsleep() bool {
+	if x != nil {
+		return x.Asleep
+	}
+	return false
+}
+
+func (x *Sleep) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *Sleep) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *Sleep) GetNeedsRoom() bool {
+	if x != nil {
+		return x.NeedsRoom
+	}
+	return false
+}
+
+func (x *Sleep) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *Sleep) GetKeptAwakeBy() string {
+	if x != nil {
+		return x.KeptAwakeBy
+	}
+	return ""
+}
+
+func (x *Sleep) GetActiveAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ActiveAt
+	}
+	return nil
+}
+
+func (x *Sleep) GetWokenBy() string {
+	if x != nil {
+		return x.WokenBy
+	}
+	return ""
+}
+
+func (x *Sleep) GetWokeAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.WokeAt
+	}
+	return nil
+}
+
+func (x *Sleep) GetWakeMs() float64 {
+	if x != nil {
+		return x.WakeMs
+	}
+	return 0
+}
+
 // Standby is what a running pod was a while ago, kept on another node and renewed again and again.
 type Standby struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -239,7 +379,7 @@ type Standby struct {
 
 func (x *Standby) Reset() {
 	*x = Standby{}
-	mi := &file_pods_proto_msgTypes[1]
+	mi := &file_pods_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -251,7 +391,7 @@ func (x *Standby) String() string {
 func (*Standby) ProtoMessage() {}
 
 func (x *Standby) ProtoReflect() protoreflect.Message {
-	mi := &file_pods_proto_msgTypes[1]
+	mi := &file_pods_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -264,7 +404,7 @@ func (x *Standby) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Standby.ProtoReflect.Descriptor instead.
 func (*Standby) Descriptor() ([]byte, []int) {
-	return file_pods_proto_rawDescGZIP(), []int{1}
+	return file_pods_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Standby) GetTo() string {
@@ -334,7 +474,7 @@ type ReplicatePodRequest struct {
 
 func (x *ReplicatePodRequest) Reset() {
 	*x = ReplicatePodRequest{}
-	mi := &file_pods_proto_msgTypes[2]
+	mi := &file_pods_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -346,7 +486,7 @@ func (x *ReplicatePodRequest) String() string {
 func (*ReplicatePodRequest) ProtoMessage() {}
 
 func (x *ReplicatePodRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pods_proto_msgTypes[2]
+	mi := &file_pods_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -359,7 +499,7 @@ func (x *ReplicatePodRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicatePodRequest.ProtoReflect.Descriptor instead.
 func (*ReplicatePodRequest) Descriptor() ([]byte, []int) {
-	return file_pods_proto_rawDescGZIP(), []int{2}
+	return file_pods_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ReplicatePodRequest) GetName() string {
@@ -385,7 +525,7 @@ type ReplicatePodResponse struct {
 
 func (x *ReplicatePodResponse) Reset() {
 	*x = ReplicatePodResponse{}
-	mi := &file_pods_proto_msgTypes[3]
+	mi := &file_pods_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -397,7 +537,7 @@ func (x *ReplicatePodResponse) String() string {
 func (*ReplicatePodResponse) ProtoMessage() {}
 
 func (x *ReplicatePodResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pods_proto_msgTypes[3]
+	mi := &file_pods_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -410,7 +550,7 @@ func (x *ReplicatePodResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicatePodResponse.ProtoReflect.Descriptor instead.
 func (*ReplicatePodResponse) Descriptor() ([]byte, []int) {
-	return file_pods_proto_rawDescGZIP(), []int{3}
+	return file_pods_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ReplicatePodResponse) GetPod() *Pod {
@@ -447,7 +587,7 @@ type Origin struct {
 
 func (x *Origin) Reset() {
 	*x = Origin{}
-	mi := &file_pods_proto_msgTypes[4]
+	mi := &file_pods_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -459,7 +599,7 @@ func (x *Origin) String() string {
 func (*Origin) ProtoMessage() {}
 
 func (x *Origin) ProtoReflect() protoreflect.Message {
-	mi := &file_pods_proto_msgTypes[4]
+	mi := &file_pods_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -472,7 +612,7 @@ func (x *Origin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Origin.ProtoReflect.Descriptor instead.
 func (*Origin) Descriptor() ([]byte, []int) {
-	return file_pods_proto_rawDescGZIP(), []int{4}
+	return file_pods_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Origin) GetEpoch() uint64 {
@@ -552,7 +692,7 @@ type Container struct {
 	Image string                 `protobuf:"bytes,3,opt,name=image,proto3" json:"image,omitempty"`
 	// Digests of its root file system's layers, the lowest first. Not in the answer to List.
 	Layers []string `protobuf:"bytes,4,rep,name=layers,proto3" json:"layers,omitempty"`
-	// Created, Running, Frozen or Exited; empty if only its node knows.
+	// Created, Running, Frozen, Sleeping or Exited; empty if only its node knows.
 	State    string `protobuf:"bytes,5,opt,name=state,proto3" json:"state,omitempty"`
 	Pid      int32  `protobuf:"varint,6,opt,name=pid,proto3" json:"pid,omitempty"`
 	ExitCode int32  `protobuf:"varint,7,opt,name=exit_code,json=exitCode,proto3" json:"exit_code,omitempty"`
@@ -573,7 +713,7 @@ type Container struct {
 
 func (x *Container) Reset() {
 	*x = Container{}
-	mi := &file_pods_proto_msgTypes[5]
+	mi := &file_pods_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -585,7 +725,7 @@ func (x *Container) String() string {
 func (*Container) ProtoMessage() {}
 
 func (x *Container) ProtoReflect() protoreflect.Message {
-	mi := &file_pods_proto_msgTypes[5]
+	mi := &file_pods_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -598,7 +738,7 @@ func (x *Container) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Container.ProtoReflect.Descriptor instead.
 func (*Container) Descriptor() ([]byte, []int) {
-	return file_pods_proto_rawDescGZIP(), []int{5}
+	return file_pods_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Container) GetName() string {
@@ -706,7 +846,7 @@ type ContainerExit struct {
 
 func (x *ContainerExit) Reset() {
 	*x = ContainerExit{}
-	mi := &file_pods_proto_msgTypes[6]
+	mi := &file_pods_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -718,7 +858,7 @@ func (x *ContainerExit) String() string {
 func (*ContainerExit) ProtoMessage() {}
 
 func (x *ContainerExit) ProtoReflect() protoreflect.Message {
-	mi := &file_pods_proto_msgTypes[6]
+	mi := &file_pods_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -731,7 +871,7 @@ func (x *ContainerExit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContainerExit.ProtoReflect.Descriptor instead.
 func (*ContainerExit) Descriptor() ([]byte, []int) {
-	return file_pods_proto_rawDescGZIP(), []int{6}
+	return file_pods_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ContainerExit) GetReason() string {
@@ -767,7 +907,7 @@ type RunRequest struct {
 
 func (x *RunRequest) Reset() {
 	*x = RunRequest{}
-	mi := &file_pods_proto_msgTypes[7]
+	mi := &file_pods_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -779,7 +919,7 @@ func (x *RunRequest) String() string {
 func (*RunRequest) ProtoMessage() {}
 
 func (x *RunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pods_proto_msgTypes[7]
+	mi := &file_pods_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -792,7 +932,7 @@ func (x *RunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRequest.ProtoReflect.Descriptor instead.
 func (*RunRequest) Descriptor() ([]byte, []int) {
-	return file_pods_proto_rawDescGZIP(), []int{7}
+	return file_pods_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RunRequest) GetManifest() []byte {
@@ -818,7 +958,7 @@ type RunResponse struct {
 
 func (x *RunResponse) Reset() {
 	*x = RunResponse{}
-	mi := &file_pods_proto_msgTypes[8]
+	mi := &file_pods_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -830,7 +970,7 @@ func (x *RunResponse) String() string {
 func (*RunResponse) ProtoMessage() {}
 
 func (x *RunResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pods_proto_msgTypes[8]
+	mi := &file_pods_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -843,7 +983,7 @@ func (x *RunResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunResponse.ProtoReflect.Descriptor instead.
 func (*RunResponse) Descriptor() ([]byte, []int) {
-	return file_pods_proto_rawDescGZIP(), []int{8}
+	return file_pods_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RunResponse) GetPod() *Pod {
@@ -863,7 +1003,7 @@ type ListPodsRequest struct {
 
 func (x *ListPodsRequest) Reset() {
 	*x = ListPodsRequest{}
-	mi := &file_pods_proto_msgTypes[9]
+	mi := &file_pods_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -875,7 +1015,7 @@ func (x *ListPodsRequest) String() string {
 func (*ListPodsRequest) ProtoMessage() {}
 
 func (x *ListPodsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pods_proto_msgTypes[9]
+	mi := &file_pods_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -888,7 +1028,7 @@ func (x *ListPodsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPodsRequest.ProtoReflect.Descriptor instead.
 func (*ListPodsRequest) Descriptor() ([]byte, []int) {
-	return file_pods_proto_rawDescGZIP(), []int{9}
+	return file_pods_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ListPodsRequest) GetLocal() bool {
@@ -907,7 +1047,7 @@ type ListPodsResponse struct {
 
 func (x *ListPodsResponse) Reset() {
 	*x = ListPodsResponse{}
-	mi := &file_pods_proto_msgTypes[10]
+	mi := &file_pods_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -919,7 +1059,7 @@ func (x *ListPodsResponse) String() string {
 func (*ListPodsResponse) ProtoMessage() {}
 
 func (x *ListPodsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pods_proto_msgTypes[10]
+	mi := &file_pods_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -932,7 +1072,7 @@ func (x *ListPodsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPodsResponse.ProtoReflect.Descriptor instead.
 func (*ListPodsResponse) Descriptor() ([]byte, []int) {
-	return file_pods_proto_rawDescGZIP(), []int{10}
+	return file_pods_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ListPodsResponse) GetPods() []*Pod {
@@ -951,7 +1091,7 @@ type GetPodRequest struct {
 
 func (x *GetPodRequest) Reset() {
 	*x = GetPodRequest{}
-	mi := &file_pods_proto_msgTypes[11]
+	mi := &file_pods_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -963,7 +1103,7 @@ func (x *GetPodRequest) String() string {
 func (*GetPodRequest) ProtoMessage() {}
 
 func (x *GetPodRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pods_proto_msgTypes[11]
+	mi := &file_pods_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -976,7 +1116,7 @@ func (x *GetPodRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPodRequest.ProtoReflect.Descriptor instead.
 func (*GetPodRequest) Descriptor() ([]byte, []int) {
-	return file_pods_proto_rawDescGZIP(), []int{11}
+	return file_pods_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *GetPodRequest) GetName() string {
@@ -995,7 +1135,7 @@ type GetPodResponse struct {
 
 func (x *GetPodResponse) Reset() {
 	*x = GetPodResponse{}
-	mi := &file_pods_proto_msgTypes[12]
+	mi := &file_pods_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1007,7 +1147,7 @@ func (x *GetPodResponse) String() string {
 func (*GetPodResponse) ProtoMessage() {}
 
 func (x *GetPodResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pods_proto_msgTypes[12]
+	mi := &file_pods_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1020,7 +1160,7 @@ func (x *GetPodResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPodResponse.ProtoReflect.Descriptor instead.
 func (*GetPodResponse) Descriptor() ([]byte, []int) {
-	return file_pods_proto_rawDescGZIP(), []int{12}
+	return file_pods_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GetPodResponse) GetPod() *Pod {
@@ -1050,7 +1190,7 @@ type LogsRequest struct {
 
 func (x *LogsRequest) Reset() {
 	*x = LogsRequest{}
-	mi := &file_pods_proto_msgTypes[13]
+	mi := &file_pods_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1062,7 +1202,7 @@ func (x *LogsRequest) String() string {
 func (*LogsRequest) ProtoMessage() {}
 
 func (x *LogsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pods_proto_msgTypes[13]
+	mi := &file_pods_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1075,7 +1215,7 @@ func (x *LogsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogsRequest.ProtoReflect.Descriptor instead.
 func (*LogsRequest) Descriptor() ([]byte, []int) {
-	return file_pods_proto_rawDescGZIP(), []int{13}
+	return file_pods_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *LogsRequest) GetName() string {
@@ -1138,7 +1278,7 @@ type LogsResponse struct {
 
 func (x *LogsResponse) Reset() {
 	*x = LogsResponse{}
-	mi := &file_pods_proto_msgTypes[14]
+	mi := &file_pods_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1150,7 +1290,7 @@ func (x *LogsResponse) String() string {
 func (*LogsResponse) ProtoMessage() {}
 
 func (x *LogsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pods_proto_msgTypes[14]
+	mi := &file_pods_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1163,7 +1303,7 @@ func (x *LogsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogsResponse.ProtoReflect.Descriptor instead.
 func (*LogsResponse) Descriptor() ([]byte, []int) {
-	return file_pods_proto_rawDescGZIP(), []int{14}
+	return file_pods_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *LogsResponse) GetData() []byte {
@@ -1191,7 +1331,7 @@ type StopPodRequest struct {
 
 func (x *StopPodRequest) Reset() {
 	*x = StopPodRequest{}
-	mi := &file_pods_proto_msgTypes[15]
+	mi := &file_pods_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1203,7 +1343,7 @@ func (x *StopPodRequest) String() string {
 func (*StopPodRequest) ProtoMessage() {}
 
 func (x *StopPodRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pods_proto_msgTypes[15]
+	mi := &file_pods_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1216,7 +1356,7 @@ func (x *StopPodRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopPodRequest.ProtoReflect.Descriptor instead.
 func (*StopPodRequest) Descriptor() ([]byte, []int) {
-	return file_pods_proto_rawDescGZIP(), []int{15}
+	return file_pods_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *StopPodRequest) GetName() string {
@@ -1241,7 +1381,7 @@ type StopPodResponse struct {
 
 func (x *StopPodResponse) Reset() {
 	*x = StopPodResponse{}
-	mi := &file_pods_proto_msgTypes[16]
+	mi := &file_pods_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1253,7 +1393,7 @@ func (x *StopPodResponse) String() string {
 func (*StopPodResponse) ProtoMessage() {}
 
 func (x *StopPodResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pods_proto_msgTypes[16]
+	mi := &file_pods_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1266,7 +1406,7 @@ func (x *StopPodResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopPodResponse.ProtoReflect.Descriptor instead.
 func (*StopPodResponse) Descriptor() ([]byte, []int) {
-	return file_pods_proto_rawDescGZIP(), []int{16}
+	return file_pods_proto_rawDescGZIP(), []int{17}
 }
 
 type StartPodRequest struct {
@@ -1278,7 +1418,7 @@ type StartPodRequest struct {
 
 func (x *StartPodRequest) Reset() {
 	*x = StartPodRequest{}
-	mi := &file_pods_proto_msgTypes[17]
+	mi := &file_pods_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1290,7 +1430,7 @@ func (x *StartPodRequest) String() string {
 func (*StartPodRequest) ProtoMessage() {}
 
 func (x *StartPodRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pods_proto_msgTypes[17]
+	mi := &file_pods_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1303,7 +1443,7 @@ func (x *StartPodRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartPodRequest.ProtoReflect.Descriptor instead.
 func (*StartPodRequest) Descriptor() ([]byte, []int) {
-	return file_pods_proto_rawDescGZIP(), []int{17}
+	return file_pods_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *StartPodRequest) GetName() string {
@@ -1321,7 +1461,7 @@ type StartPodResponse struct {
 
 func (x *StartPodResponse) Reset() {
 	*x = StartPodResponse{}
-	mi := &file_pods_proto_msgTypes[18]
+	mi := &file_pods_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1333,7 +1473,7 @@ func (x *StartPodResponse) String() string {
 func (*StartPodResponse) ProtoMessage() {}
 
 func (x *StartPodResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pods_proto_msgTypes[18]
+	mi := &file_pods_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1346,7 +1486,7 @@ func (x *StartPodResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartPodResponse.ProtoReflect.Descriptor instead.
 func (*StartPodResponse) Descriptor() ([]byte, []int) {
-	return file_pods_proto_rawDescGZIP(), []int{18}
+	return file_pods_proto_rawDescGZIP(), []int{19}
 }
 
 type RemovePodRequest struct {
@@ -1358,7 +1498,7 @@ type RemovePodRequest struct {
 
 func (x *RemovePodRequest) Reset() {
 	*x = RemovePodRequest{}
-	mi := &file_pods_proto_msgTypes[19]
+	mi := &file_pods_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1370,7 +1510,7 @@ func (x *RemovePodRequest) String() string {
 func (*RemovePodRequest) ProtoMessage() {}
 
 func (x *RemovePodRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pods_proto_msgTypes[19]
+	mi := &file_pods_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1383,7 +1523,7 @@ func (x *RemovePodRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePodRequest.ProtoReflect.Descriptor instead.
 func (*RemovePodRequest) Descriptor() ([]byte, []int) {
-	return file_pods_proto_rawDescGZIP(), []int{19}
+	return file_pods_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RemovePodRequest) GetName() string {
@@ -1401,7 +1541,7 @@ type RemovePodResponse struct {
 
 func (x *RemovePodResponse) Reset() {
 	*x = RemovePodResponse{}
-	mi := &file_pods_proto_msgTypes[20]
+	mi := &file_pods_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1413,7 +1553,7 @@ func (x *RemovePodResponse) String() string {
 func (*RemovePodResponse) ProtoMessage() {}
 
 func (x *RemovePodResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pods_proto_msgTypes[20]
+	mi := &file_pods_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1426,7 +1566,7 @@ func (x *RemovePodResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePodResponse.ProtoReflect.Descriptor instead.
 func (*RemovePodResponse) Descriptor() ([]byte, []int) {
-	return file_pods_proto_rawDescGZIP(), []int{20}
+	return file_pods_proto_rawDescGZIP(), []int{21}
 }
 
 var File_pods_proto protoreflect.FileDescriptor
@@ -1434,7 +1574,7 @@ var File_pods_proto protoreflect.FileDescriptor
 const file_pods_proto_rawDesc = "" +
 	"\n" +
 	"\n" +
-	"pods.proto\x12\tdrover.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xa0\x04\n" +
+	"pods.proto\x12\tdrover.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xc8\x04\n" +
 	"\x03Pod\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03uid\x18\x02 \x01(\tR\x03uid\x12\x18\n" +
@@ -1456,7 +1596,22 @@ const file_pods_proto_rawDesc = "" +
 	"\astandby\x18\x13 \x01(\v2\x12.drover.v1.StandbyR\astandby\x12\x1c\n" +
 	"\taddresses\x18\x14 \x03(\tR\taddresses\x12\x16\n" +
 	"\x06status\x18\x15 \x01(\tR\x06status\x12\x1c\n" +
-	"\tnamespace\x18\x16 \x01(\tR\tnamespace\"\x8a\x02\n" +
+	"\tnamespace\x18\x16 \x01(\tR\tnamespace\x12&\n" +
+	"\x05sleep\x18\x17 \x01(\v2\x10.drover.v1.SleepR\x05sleep\"\x8b\x03\n" +
+	"\x05Sleep\x12#\n" +
+	"\rafter_seconds\x18\x01 \x01(\x03R\fafterSeconds\x12\x16\n" +
+	"\x06asleep\x18\x02 \x01(\bR\x06asleep\x120\n" +
+	"\x05since\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x14\n" +
+	"\x05bytes\x18\x04 \x01(\x03R\x05bytes\x12\x1d\n" +
+	"\n" +
+	"needs_room\x18\x05 \x01(\bR\tneedsRoom\x12\x18\n" +
+	"\aproblem\x18\x06 \x01(\tR\aproblem\x12\"\n" +
+	"\rkept_awake_by\x18\a \x01(\tR\vkeptAwakeBy\x127\n" +
+	"\tactive_at\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\bactiveAt\x12\x19\n" +
+	"\bwoken_by\x18\t \x01(\tR\awokenBy\x123\n" +
+	"\awoke_at\x18\n" +
+	" \x01(\v2\x1a.google.protobuf.TimestampR\x06wokeAt\x12\x17\n" +
+	"\awake_ms\x18\v \x01(\x01R\x06wakeMs\"\x8a\x02\n" +
 	"\aStandby\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\tR\x02to\x12#\n" +
 	"\revery_seconds\x18\x02 \x01(\x03R\feverySeconds\x12\x12\n" +
@@ -1564,70 +1719,75 @@ func file_pods_proto_rawDescGZIP() []byte {
 	return file_pods_proto_rawDescData
 }
 
-var file_pods_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_pods_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_pods_proto_goTypes = []any{
 	(*Pod)(nil),                   // 0: drover.v1.Pod
-	(*Standby)(nil),               // 1: drover.v1.Standby
-	(*ReplicatePodRequest)(nil),   // 2: drover.v1.ReplicatePodRequest
-	(*ReplicatePodResponse)(nil),  // 3: drover.v1.ReplicatePodResponse
-	(*Origin)(nil),                // 4: drover.v1.Origin
-	(*Container)(nil),             // 5: drover.v1.Container
-	(*ContainerExit)(nil),         // 6: drover.v1.ContainerExit
-	(*RunRequest)(nil),            // 7: drover.v1.RunRequest
-	(*RunResponse)(nil),           // 8: drover.v1.RunResponse
-	(*ListPodsRequest)(nil),       // 9: drover.v1.ListPodsRequest
-	(*ListPodsResponse)(nil),      // 10: drover.v1.ListPodsResponse
-	(*GetPodRequest)(nil),         // 11: drover.v1.GetPodRequest
-	(*GetPodResponse)(nil),        // 12: drover.v1.GetPodResponse
-	(*LogsRequest)(nil),           // 13: drover.v1.LogsRequest
-	(*LogsResponse)(nil),          // 14: drover.v1.LogsResponse
-	(*StopPodRequest)(nil),        // 15: drover.v1.StopPodRequest
-	(*StopPodResponse)(nil),       // 16: drover.v1.StopPodResponse
-	(*StartPodRequest)(nil),       // 17: drover.v1.StartPodRequest
-	(*StartPodResponse)(nil),      // 18: drover.v1.StartPodResponse
-	(*RemovePodRequest)(nil),      // 19: drover.v1.RemovePodRequest
-	(*RemovePodResponse)(nil),     // 20: drover.v1.RemovePodResponse
-	(*timestamppb.Timestamp)(nil), // 21: google.protobuf.Timestamp
+	(*Sleep)(nil),                 // 1: drover.v1.Sleep
+	(*Standby)(nil),               // 2: drover.v1.Standby
+	(*ReplicatePodRequest)(nil),   // 3: drover.v1.ReplicatePodRequest
+	(*ReplicatePodResponse)(nil),  // 4: drover.v1.ReplicatePodResponse
+	(*Origin)(nil),                // 5: drover.v1.Origin
+	(*Container)(nil),             // 6: drover.v1.Container
+	(*ContainerExit)(nil),         // 7: drover.v1.ContainerExit
+	(*RunRequest)(nil),            // 8: drover.v1.RunRequest
+	(*RunResponse)(nil),           // 9: drover.v1.RunResponse
+	(*ListPodsRequest)(nil),       // 10: drover.v1.ListPodsRequest
+	(*ListPodsResponse)(nil),      // 11: drover.v1.ListPodsResponse
+	(*GetPodRequest)(nil),         // 12: drover.v1.GetPodRequest
+	(*GetPodResponse)(nil),        // 13: drover.v1.GetPodResponse
+	(*LogsRequest)(nil),           // 14: drover.v1.LogsRequest
+	(*LogsResponse)(nil),          // 15: drover.v1.LogsResponse
+	(*StopPodRequest)(nil),        // 16: drover.v1.StopPodRequest
+	(*StopPodResponse)(nil),       // 17: drover.v1.StopPodResponse
+	(*StartPodRequest)(nil),       // 18: drover.v1.StartPodRequest
+	(*StartPodResponse)(nil),      // 19: drover.v1.StartPodResponse
+	(*RemovePodRequest)(nil),      // 20: drover.v1.RemovePodRequest
+	(*RemovePodResponse)(nil),     // 21: drover.v1.RemovePodResponse
+	(*timestamppb.Timestamp)(nil), // 22: google.protobuf.Timestamp
 }
 var file_pods_proto_depIdxs = []int32{
-	21, // 0: drover.v1.Pod.created:type_name -> google.protobuf.Timestamp
-	5,  // 1: drover.v1.Pod.containers:type_name -> drover.v1.Container
-	4,  // 2: drover.v1.Pod.origin:type_name -> drover.v1.Origin
-	1,  // 3: drover.v1.Pod.standby:type_name -> drover.v1.Standby
-	21, // 4: drover.v1.Standby.taken:type_name -> google.protobuf.Timestamp
-	1,  // 5: drover.v1.ReplicatePodRequest.standby:type_name -> drover.v1.Standby
-	0,  // 6: drover.v1.ReplicatePodResponse.pod:type_name -> drover.v1.Pod
-	21, // 7: drover.v1.Origin.at:type_name -> google.protobuf.Timestamp
-	21, // 8: drover.v1.Origin.taken:type_name -> google.protobuf.Timestamp
-	6,  // 9: drover.v1.Container.last_exit:type_name -> drover.v1.ContainerExit
-	21, // 10: drover.v1.Container.next_restart:type_name -> google.protobuf.Timestamp
-	21, // 11: drover.v1.ContainerExit.at:type_name -> google.protobuf.Timestamp
-	0,  // 12: drover.v1.RunResponse.pod:type_name -> drover.v1.Pod
-	0,  // 13: drover.v1.ListPodsResponse.pods:type_name -> drover.v1.Pod
-	0,  // 14: drover.v1.GetPodResponse.pod:type_name -> drover.v1.Pod
-	21, // 15: drover.v1.LogsRequest.since:type_name -> google.protobuf.Timestamp
-	21, // 16: drover.v1.LogsResponse.last:type_name -> google.protobuf.Timestamp
-	7,  // 17: drover.v1.Pods.Run:input_type -> drover.v1.RunRequest
-	9,  // 18: drover.v1.Pods.List:input_type -> drover.v1.ListPodsRequest
-	11, // 19: drover.v1.Pods.Get:input_type -> drover.v1.GetPodRequest
-	13, // 20: drover.v1.Pods.Logs:input_type -> drover.v1.LogsRequest
-	15, // 21: drover.v1.Pods.Stop:input_type -> drover.v1.StopPodRequest
-	17, // 22: drover.v1.Pods.Start:input_type -> drover.v1.StartPodRequest
-	2,  // 23: drover.v1.Pods.Replicate:input_type -> drover.v1.ReplicatePodRequest
-	19, // 24: drover.v1.Pods.Remove:input_type -> drover.v1.RemovePodRequest
-	8,  // 25: drover.v1.Pods.Run:output_type -> drover.v1.RunResponse
-	10, // 26: drover.v1.Pods.List:output_type -> drover.v1.ListPodsResponse
-	12, // 27: drover.v1.Pods.Get:output_type -> drover.v1.GetPodResponse
-	14, // 28: drover.v1.Pods.Logs:output_type -> drover.v1.LogsResponse
-	16, // 29: drover.v1.Pods.Stop:output_type -> drover.v1.StopPodResponse
-	18, // 30: drover.v1.Pods.Start:output_type -> drover.v1.StartPodResponse
-	3,  // 31: drover.v1.Pods.Replicate:output_type -> drover.v1.ReplicatePodResponse
-	20, // 32: drover.v1.Pods.Remove:output_type -> drover.v1.RemovePodResponse
-	25, // [25:33] is the sub-list for method output_type
-	17, // [17:25] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	22, // 0: drover.v1.Pod.created:type_name -> google.protobuf.Timestamp
+	6,  // 1: drover.v1.Pod.containers:type_name -> drover.v1.Container
+	5,  // 2: drover.v1.Pod.origin:type_name -> drover.v1.Origin
+	2,  // 3: drover.v1.Pod.standby:type_name -> drover.v1.Standby
+	1,  // 4: drover.v1.Pod.sleep:type_name -> drover.v1.Sleep
+	22, // 5: drover.v1.Sleep.since:type_name -> google.protobuf.Timestamp
+	22, // 6: drover.v1.Sleep.active_at:type_name -> google.protobuf.Timestamp
+	22, // 7: drover.v1.Sleep.woke_at:type_name -> google.protobuf.Timestamp
+	22, // 8: drover.v1.Standby.taken:type_name -> google.protobuf.Timestamp
+	2,  // 9: drover.v1.ReplicatePodRequest.standby:type_name -> drover.v1.Standby
+	0,  // 10: drover.v1.ReplicatePodResponse.pod:type_name -> drover.v1.Pod
+	22, // 11: drover.v1.Origin.at:type_name -> google.protobuf.Timestamp
+	22, // 12: drover.v1.Origin.taken:type_name -> google.protobuf.Timestamp
+	7,  // 13: drover.v1.Container.last_exit:type_name -> drover.v1.ContainerExit
+	22, // 14: drover.v1.Container.next_restart:type_name -> google.protobuf.Timestamp
+	22, // 15: drover.v1.ContainerExit.at:type_name -> google.protobuf.Timestamp
+	0,  // 16: drover.v1.RunResponse.pod:type_name -> drover.v1.Pod
+	0,  // 17: drover.v1.ListPodsResponse.pods:type_name -> drover.v1.Pod
+	0,  // 18: drover.v1.GetPodResponse.pod:type_name -> drover.v1.Pod
+	22, // 19: drover.v1.LogsRequest.since:type_name -> google.protobuf.Timestamp
+	22, // 20: drover.v1.LogsResponse.last:type_name -> google.protobuf.Timestamp
+	8,  // 21: drover.v1.Pods.Run:input_type -> drover.v1.RunRequest
+	10, // 22: drover.v1.Pods.List:input_type -> drover.v1.ListPodsRequest
+	12, // 23: drover.v1.Pods.Get:input_type -> drover.v1.GetPodRequest
+	14, // 24: drover.v1.Pods.Logs:input_type -> drover.v1.LogsRequest
+	16, // 25: drover.v1.Pods.Stop:input_type -> drover.v1.StopPodRequest
+	18, // 26: drover.v1.Pods.Start:input_type -> drover.v1.StartPodRequest
+	3,  // 27: drover.v1.Pods.Replicate:input_type -> drover.v1.ReplicatePodRequest
+	20, // 28: drover.v1.Pods.Remove:input_type -> drover.v1.RemovePodRequest
+	9,  // 29: drover.v1.Pods.Run:output_type -> drover.v1.RunResponse
+	11, // 30: drover.v1.Pods.List:output_type -> drover.v1.ListPodsResponse
+	13, // 31: drover.v1.Pods.Get:output_type -> drover.v1.GetPodResponse
+	15, // 32: drover.v1.Pods.Logs:output_type -> drover.v1.LogsResponse
+	17, // 33: drover.v1.Pods.Stop:output_type -> drover.v1.StopPodResponse
+	19, // 34: drover.v1.Pods.Start:output_type -> drover.v1.StartPodResponse
+	4,  // 35: drover.v1.Pods.Replicate:output_type -> drover.v1.ReplicatePodResponse
+	21, // 36: drover.v1.Pods.Remove:output_type -> drover.v1.RemovePodResponse
+	29, // [29:37] is the sub-list for method output_type
+	21, // [21:29] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_pods_proto_init() }
@@ -1641,7 +1801,7 @@ func file_pods_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pods_proto_rawDesc), len(file_pods_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   21,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

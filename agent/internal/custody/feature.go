@@ -8,6 +8,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/custody/fencing"
 	"github.com/drover-mesh/drover/agent/internal/custody/ownership"
 	"github.com/drover-mesh/drover/agent/internal/custody/replica"
+	"github.com/drover-mesh/drover/agent/internal/custody/sleepstore"
 	"github.com/drover-mesh/drover/agent/internal/custody/teardown"
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/feature"
@@ -24,6 +25,7 @@ type Feature struct {
 	Fence    *fencing.Enforcer
 	Replicas *replica.Store
 	Copies   *copies.Store
+	Sleepers sleepstore.Store
 	Teardown *teardown.Teardown
 }
 
@@ -47,6 +49,7 @@ func New(
 		Node: env.Node, Driver: env.Driver, Cache: stores.Cache, Checkpoints: stores.Checkpoints, PageReceiver: carry.PageReceiver, Quota: stores.Quota, Log: env.Log,
 	}
 	f.Copies = &copies.Store{Node: env.Node, OwnDirs: files.OwnDirs}
+	f.Sleepers = sleepstore.Store{Node: env.Node}
 	f.Teardown = &teardown.Teardown{
 		Node: env.Node, Events: env.Events, Driver: env.Driver, State: m.Quorum, Cache: stores.Cache, Fence: f.Fence, Flows: net.Flows,
 		Pagers: carry.Pagers, Replicas: f.Replicas, Router: net.Router, Copies: f.Copies,

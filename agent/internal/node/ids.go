@@ -19,3 +19,9 @@ func CaptureID(uid string) string { return "capture-" + uid }
 func (n *Node) LocalPlan(p state.Pod) migrate.Plan {
 	return migrate.Plan{ID: CaptureID(p.UID), Pod: p, Source: n.Name, Target: n.Name, Mode: migrate.StopCopy}
 }
+
+// SleepID names the work directory of the dump with which a pod falls asleep.
+func SleepID(uid string) string { return "sleep-" + uid }
+
+// WakeID names the work directory of the restore with which a pod wakes.
+func WakeID(uid string) string { return "wake-" + uid }

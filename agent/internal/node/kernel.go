@@ -1,6 +1,7 @@
 package node
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -54,4 +55,15 @@ func ReadMemory() Memory {
 		Total: value(m.MemTotalBytes) + value(m.SwapTotalBytes), Available: value(m.MemAvailableBytes),
 		HugePageSize: value(m.HugepagesizeBytes), Uncommitted: value(m.CommitLimitBytes) - value(m.CommittedASBytes),
 	}
+}
+
+// memoryReserve is what the host needs besides a pod that wakes, in bytes.
+const memoryReserve = 64 << 20
+
+// Lacks says why the host can't give a pod that many bytes, or returns "".
+func (m Memory) Lacks(need int64) string {
+	if m.Total == 0 || m.Available >= need+memoryReserve {
+		return ""
+	}
+	return fmt.Sprintf("%d MiB of memory are available, and the pod needs %d MiB and %d MiB in reserve", m.Available>>20, need>>20, memoryReserve>>20)
 }

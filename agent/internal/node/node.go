@@ -29,6 +29,7 @@ const (
 	FailuresDir    = "bereft"      // UID: why a pod has lost its memory; UID.restarted: why that of its checkpoint was not restored
 	OfflineDir     = "offline"     // UID: proof that a pod may start without the mesh
 	RestartsDir    = "restarts"    // UID: an empty file, while this node has stopped a pod to start it elsewhere
+	SleepDir       = "sleep"       // UID: the memory of a sleeping pod; under the run directory, that it was checked
 	JournalsDir    = "moves"       // journals of moves
 	HistoryFile    = "history"     // events and finished moves
 
@@ -67,9 +68,9 @@ func (n *Node) RunPath(elem ...string) string { return filepath.Join(n.RunDir, f
 // MakeDirs creates the directories that other packages expect to exist.
 func (n *Node) MakeDirs() error {
 	for _, dir := range []string{
-		n.StateDir, n.RunDir, n.RunPath(MovesDir), n.RunPath(NotesDir), n.RunPath(ChainsDir),
+		n.StateDir, n.RunDir, n.RunPath(MovesDir), n.RunPath(NotesDir), n.RunPath(ChainsDir), n.RunPath(SleepDir),
 		n.StatePath(EmptyDirs), n.StatePath(NamedVolumes), n.StatePath(CacheDir), n.StatePath(ReplicasDir), n.StatePath(CopiesDir),
-		n.StatePath(OfflineDir), n.StatePath(RestartsDir),
+		n.StatePath(OfflineDir), n.StatePath(RestartsDir), n.StatePath(SleepDir),
 	} {
 		if err := durable.MkdirAll(dir, 0o700); err != nil {
 			return err

@@ -74,7 +74,7 @@ func New(
 		Replicas: keep.Replicas, Restorer: f.Restorer, Flows: net.Flows, Router: net.Router, Tasks: env.Tasks, Teardown: keep.Teardown, Log: env.Log,
 		Sharing: carry.Sharing, View: m.Quorum.View,
 	}
-	attach, destination := net.Flows.Save, migrate.Destination(f.Target)
+	attach, destination := net.Flows.Save, migrate.Destination(target.WithSleepers{Target: f.Target, Store: keep.Sleepers})
 	if k := host.Kubelet; k != nil {
 		attach, destination = k.Attach, k.Destination
 	}

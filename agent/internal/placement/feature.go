@@ -17,6 +17,8 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/placement/alarms"
 	"github.com/drover-mesh/drover/agent/internal/placement/drain"
 	"github.com/drover-mesh/drover/agent/internal/placement/rebalance"
+	"github.com/drover-mesh/drover/agent/internal/placement/room"
+	"github.com/drover-mesh/drover/state"
 )
 
 // Feature holds what later features use.
@@ -50,11 +52,18 @@ func New(env feature.Env, m mesh.Feature, measured measure.Feature, net network.
 		},
 	}
 
+	finder := &room.Finder{
+		State: m.Quorum, Leads: func() bool { return m.Quorum.Leader() == self }, Readiness: m.Readiness, Measured: measured.Measurer.Cached, Emit: env.Events.Emit,
+		Move: func(ctx context.Context, p state.Pod, node string) error {
+			_, err := move.Dispatch.Move(ctx, p, node, api.MoveOptions{}, migration.Unobserved{})
+			return err
+		},
+	}
 	f.API = []feature.Route{
 		feature.Service(api.NewSiteDrainsHandler)(f.Drainer),
 		feature.Service(droverv1connect.NewRebalancingHandler)(rebalancer),
 		feature.Service(droverv1connect.NewAlarmsHandler)(responder),
 	}
-	f.CaughtUp.Run(rebalancer.Run, watcher.Run, responder.Run)
+	f.CaughtUp.Run(rebalancer.Run, watcher.Run, responder.Run, finder.Run)
 	return f
 }

@@ -216,7 +216,7 @@ func (q *Quota) Usage(ctx context.Context) (u api.DiskUsage, err error) {
 		bytes *int64
 		dirs  []string
 	}{
-		{&u.Pods, []string{q.Layers.Roots(), in(node.EmptyDirs), in(node.NamedVolumes), in(node.CopiesDir), in(node.RuntimeDir)}},
+		{&u.Pods, []string{q.Layers.Roots(), in(node.EmptyDirs), in(node.NamedVolumes), in(node.CopiesDir), in(node.RuntimeDir), in(node.SleepDir)}},
 		{&u.Images, []string{in(node.LayersDir)}},
 		{&u.Kept, []string{in(node.CacheDir)}},
 		{&u.Standbys, standbys},

@@ -13,6 +13,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/mesh/offline"
 	"github.com/drover-mesh/drover/agent/internal/pods"
 	"github.com/drover-mesh/drover/agent/internal/pods/probe"
+	"github.com/drover-mesh/drover/agent/internal/sleep"
 	"github.com/drover-mesh/drover/agent/internal/trust"
 	"github.com/drover-mesh/drover/agent/internal/workloads/objects"
 	"github.com/drover-mesh/drover/agent/internal/workloads/podapi"
@@ -27,7 +28,10 @@ type Feature struct {
 }
 
 // New builds the API for pods and objects, and the leader's controllers.
-func New(env feature.Env, m mesh.Feature, keys trust.Feature, measured measure.Feature, keep custody.Feature, local pods.Feature, saved failover.Feature) (f Feature) {
+func New(
+	env feature.Env, m mesh.Feature, keys trust.Feature, measured measure.Feature, keep custody.Feature, local pods.Feature, rest sleep.Feature,
+	saved failover.Feature,
+) (f Feature) {
 	self := env.Node.Name
 	f.Objects = &objects.Service{
 		State: m.LastKnown, Proposer: m.Proposer, Reader: m.Reader, Readiness: m.Readiness, Seal: keys.Secrets.Seal, Lost: m.Gossip.Lost, Events: env.Events,
@@ -35,6 +39,7 @@ func New(env feature.Env, m mesh.Feature, keys trust.Feature, measured measure.F
 	f.Pods = &podapi.Pods{
 		Node: env.Node, Runtime: local.Runtime, Fence: keep.Fence, Owner: keep.Owner, Probes: local.Probes, Proposer: m.Proposer, State: m.LastKnown, Reader: m.Reader,
 		Readiness: m.Readiness, Measurer: measured.Measurer, Recovery: saved.Recovery, Standbys: saved.Standbys, Supervisor: local.Supervisor, Teardown: keep.Teardown,
+		Sleeper: rest.Sleeper,
 	}
 	received := new(reports)
 	nodes := Peers{
@@ -51,6 +56,7 @@ func New(env feature.Env, m mesh.Feature, keys trust.Feature, measured measure.F
 	f.API = []feature.Route{
 		feature.Service(droverv1connect.NewWorkloadsHandler)(objects.Workloads{Objects: f.Objects}),
 		feature.Service(droverv1connect.NewPortsHandler)(&ports.Service{Node: self, Reader: m.Reader, Peers: m.Peers}),
+		feature.Service(droverv1connect.NewSleepingHandler)(podapi.Sleeping{Pods: f.Pods, Peers: m.Peers, Kubernetes: env.Kubernetes}),
 	}
 	f.PeerAPI = []feature.Route{nodes.Handler, nodes.reportHandler}
 	f.CaughtUp.Run(controller.Run)

@@ -10,6 +10,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/custody/copies"
 	"github.com/drover-mesh/drover/agent/internal/custody/fencing"
 	"github.com/drover-mesh/drover/agent/internal/custody/replica"
+	"github.com/drover-mesh/drover/agent/internal/custody/sleepstore"
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/network/flows"
@@ -85,10 +86,14 @@ func (t *Teardown) removeAll(ctx context.Context, p state.Pod, left bool) error 
 	if err := t.Router.RemovePod(ctx, p.UID); err != nil {
 		return err
 	}
+	sleepers := sleepstore.Store{Node: t.Node}
+	if err := sleepers.Spend(p.UID); err != nil { // its memory is of no use without its files
+		return err
+	}
 	if err := t.Driver.Remove(ctx, p.UID); err != nil {
 		return err
 	}
-	if err := t.Pagers.End(ctx, p.UID); err != nil {
+	if err := errors.Join(t.Pagers.End(ctx, p.UID), sleepers.Remove(p.UID)); err != nil {
 		return err
 	}
 	if err := t.Driver.Unmount(p); err != nil {
@@ -106,7 +111,7 @@ func (t *Teardown) removeAll(ctx context.Context, p state.Pod, left bool) error 
 // removeCheckpointWork removes the work directories that checkpoints and restores of a removed pod have left.
 func (t *Teardown) removeCheckpointWork(uid string) error {
 	dirs, err := filepath.Glob(t.Node.MoveDir("resume-" + uid + "-*"))
-	for _, dir := range append(dirs, t.Node.MoveDir(node.CaptureID(uid))) {
+	for _, dir := range append(dirs, t.Node.MoveDir(node.CaptureID(uid)), t.Node.MoveDir(node.SleepID(uid)), t.Node.MoveDir(node.WakeID(uid))) {
 		err = errors.Join(err, os.RemoveAll(dir))
 	}
 	return err

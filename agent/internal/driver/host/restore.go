@@ -71,6 +71,14 @@ func (d *Driver) Install(ctx context.Context, p state.Pod, h driver.History) err
 	return d.runtime.Install(spec, recordOf(h))
 }
 
+// Vacate kills a pod that has been dumped, and frees its memory. The pod is then as after a reboot, with the history of its dump.
+func (d *Driver) Vacate(ctx context.Context, uid string, h driver.History) error {
+	if err := d.runtime.Kill(ctx, uid); err != nil {
+		return err
+	}
+	return errors.Join(d.runtime.Recall(uid, recordOf(h)), d.runtime.RemoveShared(uid))
+}
+
 // MemoryDirs returns a pod's /dev/shm and memory volumes, named as in [driver.Layout]. They may not exist.
 func (d *Driver) MemoryDirs(p state.Pod) (map[string]string, error) {
 	m, err := pod.ParseManifest(p.Manifest)

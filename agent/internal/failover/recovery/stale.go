@@ -97,7 +97,7 @@ func (sc *StaleCopies) mayBeLastCopy(ctx context.Context, pod state.Pod) bool {
 	ctx, cancel := context.WithTimeout(ctx, reconcileInterval)
 	defer cancel()
 	remote, err := api.NewPeerClient(sc.Peers, sc.Node.Name, now.Node).GetPod(ctx, now.Name)
-	return err != nil || remote.Epoch != now.Epoch || remote.Phase != api.PodRunning
+	return err != nil || remote.Epoch != now.Epoch || remote.Phase != api.PodRunning && remote.Phase != api.PodSleeping
 }
 
 // remove deletes a stale copy. If it may be the last one, only its network is removed.

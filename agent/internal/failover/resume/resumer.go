@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"time"
 
@@ -274,7 +273,7 @@ func (rs *Resumer) unpackMemory(ctx context.Context, plan migrate.Plan, c checkp
 	if err != nil {
 		return err
 	}
-	return linkImages(filepath.Join(images, "images"), filepath.Join(rs.Node.MoveDir(plan.ID), "images"))
+	return restore.LinkImages(filepath.Join(images, "images"), filepath.Join(rs.Node.MoveDir(plan.ID), "images"))
 }
 
 // unpackFiles writes a checkpoint's files to the pod's directories.
@@ -292,22 +291,6 @@ func (rs *Resumer) unpackFiles(ctx context.Context, pod state.Pod, c checkpoint.
 			return err
 		}
 		if err := errors.Join(rs.FileSync.Apply(ctx, pod, f), f.Close()); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// linkImages symlinks each entry of from into to. Each container's images are linked as a directory. Links to single files
-// would not work, because CRIU opens them after it has switched to the container's root.
-func linkImages(from, to string) error {
-	all, err := os.ReadDir(from)
-	if err != nil {
-		return err
-	}
-	for _, e := range all {
-		at := filepath.Join(to, e.Name())
-		if err := errors.Join(os.RemoveAll(at), os.Symlink(filepath.Join(from, e.Name()), at)); err != nil {
 			return err
 		}
 	}

@@ -49,6 +49,11 @@ func MarkProbe(_, _ string, c syscall.RawConn) error {
 	})
 }
 
+// IsProbe matches the packets that the host sends on such a connection.
+func IsProbe() []expr.Any {
+	return equals(&expr.Meta{Key: expr.MetaKeyPRIORITY, Register: reg}, binary.NativeEndian.AppendUint32(nil, probePriority))
+}
+
 // layout is all that the table depends on. Pods are not part of it, so a move changes no rule.
 type layout struct {
 	networks []netip.Prefix // of all pods
@@ -162,8 +167,7 @@ func (f family) addRules(l layout, forward, input, output *nftables.Chain) {
 	}
 	f.Rule(toPod, nft.GoTo(request))
 
-	marked := equals(&expr.Meta{Key: expr.MetaKeyPRIORITY, Register: reg}, binary.NativeEndian.AppendUint32(nil, probePriority))
-	for _, probe := range append([][]expr.Any{marked}, l.probes...) {
+	for _, probe := range append([][]expr.Any{IsProbe()}, l.probes...) {
 		f.Rule(fromHost, probe, f.portKey(dst, sourcePort), f.update(probeSet))
 	}
 	f.Rule(fromHost, f.portKey(dst, sourcePort), f.in(probeSet), nft.Accept())

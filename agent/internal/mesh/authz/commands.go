@@ -36,6 +36,7 @@ func commandRules() map[state.Kind]Rule[state.Command] {
 		state.KindStopPod:         when(func(v state.View, node string, c state.StopPod) error { return ownsUID(v, node, c.UID) }),
 		state.KindStartOver:       asItself(func(c state.StartOver) string { return c.Node }),
 		state.KindReportReadiness: asItself(func(c state.ReportReadiness) string { return c.Node }),
+		state.KindReportSleep:     asItself(func(c state.ReportSleep) string { return c.Node }),
 		state.KindReportKeys:      asItself(func(c state.ReportKeys) string { return c.Node }),
 		state.KindDeleteVolume:    asItself(func(c state.DeleteVolume) string { return c.Node }),
 		state.KindReportCopy:      asItself(func(c state.ReportCopy) string { return c.Node }),

@@ -61,6 +61,8 @@ func Methods() map[string]Method {
 		rpc.PodsRunProcedure:            operator(typed(scope.run)),
 		rpc.PodsStopProcedure:           operator(seesPod).nodes(restoresPod),
 		rpc.PodsStartProcedure:          operator(seesPod),
+		rpc.SleepingSleepProcedure:      operator(seesPod),
+		rpc.SleepingWakeProcedure:       operator(seesPod).nodes(ownSocketAndPod),
 		rpc.PodsRemoveProcedure:         operator(seesPod),
 		rpc.PodsReplicateProcedure:      operator(typed(scope.replicate)),
 		rpc.ContainersExecProcedure:     operator(entersPod).nodes(ownSocketAndPod),

@@ -59,6 +59,7 @@ func (m *Manager) DryRunPlan(ctx context.Context, plan migrate.Plan) (api.Prefli
 }
 
 func (m *Manager) preflight(ctx context.Context, plan migrate.Plan) (migrate.Preflight, error) {
+	plan = m.withSleep(plan)
 	source := m.sourceOf(plan)
 	if plan.Kubernetes == nil { // the kubelet's pods have no checkpoints
 		source = betweenCheckpoints{source, m.Owner}

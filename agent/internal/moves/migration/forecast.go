@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/migrate"
@@ -13,7 +14,10 @@ import (
 // forecast samples the pod and the link to the target, and estimates the move's duration and downtime.
 func (m *Manager) forecast(ctx context.Context, result migrate.Preflight) (*api.Forecast, error) {
 	p := result.Plan
-	sample, err := m.MemSync.Sample(ctx, p.Pod)
+	sample, err := converge.Look{Over: time.Second}, error(nil)
+	if p.Pod.Sleep == nil { // otherwise its memory counts among its files
+		sample, err = m.MemSync.Sample(ctx, p.Pod)
+	}
 	if err != nil {
 		return nil, err
 	}

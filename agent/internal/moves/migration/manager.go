@@ -14,6 +14,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/mesh/peer"
 	"github.com/drover-mesh/drover/agent/internal/pipeline/source"
+	"github.com/drover-mesh/drover/agent/internal/sleep/sleeper"
 	"github.com/drover-mesh/drover/agent/internal/telemetry/observe"
 	"github.com/drover-mesh/drover/agent/internal/transfer/memsync"
 	"github.com/drover-mesh/drover/agent/migrate"
@@ -52,6 +53,8 @@ type Manager struct {
 	Transport *transport.Transport
 	Standbys  *standby.Manager
 	Observers observe.Observers
+	// Sleeper is nil on a Kubernetes node.
+	Sleeper *sleeper.Manager
 	// Kubernetes is set on a Kubernetes node.
 	Kubernetes KubernetesMoves
 
@@ -76,7 +79,7 @@ func (m *Manager) StartPlan(plan migrate.Plan) (*Move, error) {
 		what := fmt.Sprintf("moving %s to %s", plan.Pod.Name, plan.Target)
 		return nil, api.Errorf(api.FailedPrecondition, what, "it is being started, moved or removed").WithCure("try again when that has ended")
 	}
-	move := m.open(plan, false)
+	move := m.open(m.withSleep(plan), false)
 	m.Tasks.Go(func(context.Context) { m.run(move) })
 	return move, nil
 }
@@ -98,7 +101,9 @@ func (m *Manager) add(move *Move) *Move {
 	move.share = m.meter.Open(m.Transport, move.plan.Target)
 	to := peer.Client{Node: move.plan.Target, Transport: m.Transport, Link: link, Share: move.share}
 	source := m.sourceOf(move.plan)
-	if move.plan.Kubernetes == nil { // the kubelet's pods have no standbys, and their source has more methods
+	if move.plan.Pod.Sleep != nil {
+		source = wakingSource{source, move}
+	} else if move.plan.Kubernetes == nil { // the kubelet's pods have no standbys, and their source has more methods
 		source = standbySource{source, m.Standbys, move.plan.Target}
 	}
 	move.departure = migrate.NewDeparture(m.Config, move.plan, source, to, move.publish)
@@ -153,15 +158,18 @@ func (m *Manager) run(move *Move) {
 	var recording sync.WaitGroup
 	ended := make(chan struct{})
 	recording.Go(func() { m.recordWarnings(move, ended) })
-	move.report, move.err = move.departure.Run(m.Tasks.Context(), move.requestCtx)
+	next := m.depart(move)
 	move.share.Close()
 	close(ended)
 	failed, ok := errors.AsType[*migrate.Error](move.err)
 	if ok && failed.Step == string(decide.Reserve) { // the target may have had no space for the standby's memory
 		m.Standbys.Forget(move.plan.Pod.UID)
 	}
-	if ok && failed.Next != nil && m.Tasks.Context().Err() == nil {
-		m.retry(move, *failed.Next)
+	if ok && failed.Next != nil {
+		next = failed.Next
+	}
+	if next != nil && m.Tasks.Context().Err() == nil {
+		m.retry(move, *next)
 	} else {
 		m.Owner.Unlock(move.plan.Pod.UID)
 		move.cancel()
@@ -172,7 +180,7 @@ func (m *Manager) run(move *Move) {
 
 // retry starts a move again. The pod stays locked.
 func (m *Manager) retry(move *Move, plan migrate.Plan) {
-	move.next = m.add(&Move{plan: plan, requestCtx: move.requestCtx, cancel: move.cancel})
+	move.next = m.add(&Move{plan: m.again(plan), requestCtx: move.requestCtx, cancel: move.cancel})
 	m.Tasks.Go(func(context.Context) { m.run(move.next) })
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/mesh/peer"
+	"github.com/drover-mesh/drover/agent/internal/sleep/sleeper"
 	"github.com/drover-mesh/drover/agent/internal/telemetry/observe"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/state"
@@ -18,6 +19,7 @@ import (
 type Move struct {
 	plan       migrate.Plan
 	departure  *migrate.Departure
+	asleep     *sleeper.Departure // nil unless the pod sleeps
 	share      *peer.Share
 	recorder   observe.Recorder
 	requestCtx context.Context //nolint:containedctx // cancels this move and its retries

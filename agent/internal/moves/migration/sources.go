@@ -7,6 +7,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/internal/custody/ownership"
 	"github.com/drover-mesh/drover/agent/internal/failover/standby"
+	"github.com/drover-mesh/drover/agent/internal/pipeline/source"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/state"
 )
@@ -20,6 +21,9 @@ type KubernetesMoves interface {
 }
 
 func (m *Manager) sourceOf(p migrate.Plan) migrate.Source {
+	if p.Pod.Sleep != nil {
+		return source.Asleep{Source: m.Source, Store: m.Sleeper.Store}
+	}
 	if p.Kubernetes == nil || m.Kubernetes == nil {
 		return m.Source
 	}

@@ -40,9 +40,14 @@ type Buffer struct {
 // Recall fetches the packets that the target of an aborted move has buffered, and delivers them to the resumed pod. Packets
 // that don't arrive are lost.
 func (b *Buffer) Recall(ctx context.Context, p migrate.Plan) {
+	b.RecallTo(ctx, p, b.Router.Deliver)
+}
+
+// RecallTo is Recall for a caller that takes the packets itself.
+func (b *Buffer) RecallTo(ctx context.Context, p migrate.Plan, take func(uid string, held route.Packets) error) {
 	held, err := peer.Client{Node: p.Target, Transport: b.Transport}.RecallPackets(ctx, p.ID)
 	if err == nil {
-		err = b.Router.Deliver(p.Pod.UID, held)
+		err = take(p.Pod.UID, held)
 	}
 	if err != nil {
 		b.Log.Warn("lost the packets that the target had buffered for a pod", "pod", p.Pod.Name, "move", p.ID, "at", p.Target, "err", err)

@@ -93,6 +93,16 @@ func (b *Buffer) imagesDir(p migrate.Plan) string {
 	return filepath.Join(b.Node.MoveDir(p.ID), "images")
 }
 
+// AddUnread has more packets delivered after the saved datagrams of a restore, whose images may be links.
+func (b *Buffer) AddUnread(p migrate.Plan, more route.Packets) error {
+	if len(more) == 0 {
+		return nil
+	}
+	file := filepath.Join(b.imagesDir(p), unreadImage)
+	unread, err := readUnread(file)
+	return errors.Join(err, os.RemoveAll(file), writeUnread(file, append(unread, more...)))
+}
+
 // DropUnread removes the saved datagrams of a move.
 func (b *Buffer) DropUnread(p migrate.Plan) error {
 	images := b.imagesDir(p)

@@ -53,9 +53,9 @@ type Restorer struct {
 // Restore starts to restore a pod from the images of a move. The pod does not run until the result is resumed.
 func (rs *Restorer) Restore(ctx context.Context, p migrate.Plan) (migrate.Restore, error) {
 	dir := rs.Node.MoveDir(p.ID)
-	var history driver.History
-	if err := readJSON(filepath.Join(dir, "images", driver.HistoryImage), &history); err != nil {
-		return nil, fmt.Errorf("reading the container history: %w", err)
+	history, err := ReadHistory(filepath.Join(dir, "images"))
+	if err != nil {
+		return nil, err
 	}
 	for _, c := range history.Containers {
 		if c.Live && p.Terms.Restart {

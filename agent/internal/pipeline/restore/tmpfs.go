@@ -2,7 +2,6 @@ package restore
 
 import (
 	"errors"
-	"fmt"
 	"path/filepath"
 	"slices"
 
@@ -16,9 +15,9 @@ import (
 // RestoreTmpfs fills some of a pod's in-memory directories from its images and pages, and restores no process.
 func (rs *Restorer) RestoreTmpfs(p migrate.Plan, tmpfs map[string]string) error {
 	images, shared := filepath.Join(rs.Node.MoveDir(p.ID), "images"), filepath.Join(rs.Node.MoveDir(p.ID), paging.SharedDir)
-	var history driver.History
-	if err := readJSON(filepath.Join(images, driver.HistoryImage), &history); err != nil {
-		return fmt.Errorf("reading the container history: %w", err)
+	history, err := ReadHistory(images)
+	if err != nil {
+		return err
 	}
 	first := slices.IndexFunc(history.Containers, func(c driver.ContainerHistory) bool { return c.Live })
 	if first < 0 {

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/drover-mesh/drover/agent/criu"
+	"github.com/drover-mesh/drover/agent/internal/custody/sleepstore"
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/driver/process"
 	"github.com/drover-mesh/drover/agent/internal/network/nat"
@@ -58,6 +59,9 @@ func (s *Source) facts(ctx context.Context, p state.Pod, options preflight.Targe
 	if err != nil {
 		return migrate.Facts{}, err
 	}
+	if (sleepstore.Store{Node: s.Node}).Has(p.UID) {
+		return migrate.Facts{}, fmt.Errorf("pod %s is asleep: run drover pod wake %[1]s", p.Name)
+	}
 	if status.Phase != driver.Running {
 		return migrate.Facts{}, fmt.Errorf("pod %s is not running: its phase is %s%s", p.Name, status.Phase, s.Sharing.StopHint(p))
 	}
@@ -91,11 +95,7 @@ func (s *Source) facts(ctx context.Context, p state.Pod, options preflight.Targe
 	if facts.Unshares, err = s.exceedsLimitUnshared(p, found.Private); err != nil {
 		return migrate.Facts{}, err
 	}
-	if p.Needs.Pinned != "" {
-		const fix = "recreate the pod on the other node, or use another kind of volume"
-		facts.Refusals = append(facts.Refusals, migrate.Refusal{Node: s.Node.Name, Reason: p.Needs.Pinned, Cure: fix})
-	}
-	facts.Refusals = append(facts.Refusals, s.refusals(found)...)
+	facts.Refusals = append(pinned(s.Node.Name, p), s.refusals(found)...)
 	closing, err := s.Packets.ClosingUses(p)
 	if err != nil {
 		return migrate.Facts{}, err
@@ -105,11 +105,7 @@ func (s *Source) facts(ctx context.Context, p state.Pod, options preflight.Targe
 		return migrate.Facts{}, err
 	}
 	facts.Uses = slices.Concat(facts.Uses, closing, remapped)
-	warnOfNAT := s.Packets.NATWarnings
-	if s.Flows.Carries(p) {
-		warnOfNAT = s.Flows.Warnings
-	}
-	if facts.Warnings, err = warnOfNAT(p); err != nil {
+	if facts.Warnings, err = s.natWarnings(p); err != nil {
 		return migrate.Facts{}, err
 	}
 	facts.Warnings = slices.Concat(facts.Warnings, outputCommitWarnings(p))
@@ -131,6 +127,20 @@ func (s *Source) facts(ctx context.Context, p state.Pod, options preflight.Targe
 		}
 	}
 	return facts, nil
+}
+
+func pinned(node string, p state.Pod) []migrate.Refusal {
+	if p.Needs.Pinned == "" {
+		return nil
+	}
+	return []migrate.Refusal{{Node: node, Reason: p.Needs.Pinned, Cure: "recreate the pod on the other node, or use another kind of volume"}}
+}
+
+func (s *Source) natWarnings(p state.Pod) ([]string, error) {
+	if s.Flows.Carries(p) {
+		return s.Flows.Warnings(p)
+	}
+	return s.Packets.NATWarnings(p)
 }
 
 // exceedsLimitUnshared returns a reason if a container would exceed its memory limit once its forked processes stop sharing

@@ -238,6 +238,15 @@ func (s *Source) Retire(ctx context.Context, p migrate.Plan) error {
 	return os.RemoveAll(dir)
 }
 
+// Forget removes the work directory of a dump whose pod is gone.
+func (s *Source) Forget(ctx context.Context, p migrate.Plan) error {
+	dir := s.Node.MoveDir(p.ID)
+	if err := awaitDump(ctx, dir); err != nil {
+		return err
+	}
+	return os.RemoveAll(dir)
+}
+
 // Image implements [migrate.Source].
 func (s *Source) Image(_ context.Context, i migrate.Image, w io.Writer) (migrate.File, error) {
 	f, err := os.Open(i.Path)

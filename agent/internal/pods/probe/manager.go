@@ -54,6 +54,7 @@ type target struct {
 
 	inFlight sync.RWMutex // read-locked while a probe runs
 
+	cpu   atomic.Int64         // see [Manager.CPUTime]
 	ready atomic.Pointer[bool] // nil until the probes have a result
 }
 
@@ -146,6 +147,7 @@ func (m *Manager) startWorker(ctx context.Context, s state.Pod, c pod.ContainerS
 			return err
 		}
 		defer release()
+		defer m.charge(tgt)()
 		if err := w.probeOnce(ctx, probe); err != nil || probe != p.Startup {
 			return err
 		}

@@ -123,6 +123,9 @@ func (su *Supervisor) create(ctx context.Context, p state.Pod) error {
 	if err != nil {
 		return err
 	}
+	if err := su.wakeSharers(ctx, p); err != nil {
+		return err
+	}
 	defer su.volumes.Lock(p.Needs.Volumes...)()
 	if err := su.checkVolumes(p.UID, p.Needs.Volumes); err != nil {
 		return err
@@ -250,7 +253,7 @@ func (su *Supervisor) upToDate(p state.Pod) bool {
 	if startsOver, err := su.Owner.AwaitsStart(p); startsOver || err != nil { // the local copy belongs to an earlier incarnation
 		return true
 	}
-	if !su.Runtime.Ready(p.UID) || su.Teardown.Failure(p.UID) != "" || su.awaitsInputs(p.UID) {
+	if !su.Runtime.Ready(p.UID) || su.Sleep.Has(p.UID) || su.Teardown.Failure(p.UID) != "" || su.awaitsInputs(p.UID) {
 		return true
 	}
 	spec, err := su.Runtime.Spec(p.UID) // avoids parsing the manifest every second
@@ -264,7 +267,7 @@ func (su *Supervisor) upToDate(p state.Pod) bool {
 
 // reconcile applies a pod's limits, starts its due containers and reports final exits, if the pod was created since the last boot.
 func (su *Supervisor) reconcile(ctx context.Context, p state.Pod) error {
-	if !su.Runtime.Ready(p.UID) {
+	if !su.Runtime.Ready(p.UID) || su.Sleep.Has(p.UID) {
 		return nil
 	}
 	if err := su.Runtime.Settle(ctx, p.UID); err != nil {

@@ -138,5 +138,6 @@ func (su *Supervisor) updateInputs(ctx context.Context, p state.Pod) (problem st
 func (su *Supervisor) runsHere(p state.Pod) bool {
 	now, ours := su.Owner.Owns(p)
 	startsOver, err := su.Owner.AwaitsStart(now)
-	return ours && now.Epoch == p.Epoch && !now.Deleting && !now.Stopped && !startsOver && err == nil && su.Runtime.Ready(p.UID)
+	return ours && now.Epoch == p.Epoch && !now.Deleting && !now.Stopped && !startsOver && err == nil && su.Runtime.Ready(p.UID) &&
+		!su.Sleep.Has(p.UID)
 }

@@ -16,7 +16,7 @@ const unobserved = -1
 
 // Interrupted implements [driver.Supervisor].
 func (su *Supervisor) Interrupted(p state.Pod) (bool, error) {
-	if su.Runtime.Ready(p.UID) {
+	if su.Runtime.Ready(p.UID) || su.Sleep.Has(p.UID) {
 		return false, nil
 	}
 	status, err := su.Runtime.Status(p.UID)

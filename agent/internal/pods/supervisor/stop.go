@@ -21,8 +21,16 @@ func (su *Supervisor) Stop(ctx context.Context, p state.Pod, grace time.Duration
 		return err
 	}
 	defer su.Owner.Unlock(p.UID)
+	if grace != 0 {
+		if err := su.Sleep.WakeToStop(ctx, p); err != nil {
+			return err
+		}
+	}
 	if err := su.Proposer.Commit(ctx, what, state.StopPod{Name: p.Name, UID: p.UID, Stopped: true}); err != nil {
 		return err
+	}
+	if err := su.Sleep.Discard(context.WithoutCancel(ctx), p); err != nil {
+		return fmt.Errorf("%s: %w", what, err)
 	}
 	su.releaseOutput(p)
 	// The stop is committed, so it continues even if the caller gives up.
@@ -68,7 +76,7 @@ func (su *Supervisor) startStopped(ctx context.Context, what string, p state.Pod
 	if err := su.checkVolumes(p.UID, p.Needs.Volumes); err != nil {
 		return api.Errorf(api.FailedPrecondition, what, "%w", err).WithCure("try again when that pod runs")
 	}
-	if err := su.Teardown.ClearFailure(p.UID); err != nil {
+	if err := errors.Join(su.Sleep.Discard(ctx, p), su.Teardown.ClearFailure(p.UID)); err != nil {
 		return fmt.Errorf("%s: %w", what, err)
 	}
 	if err := su.Proposer.Commit(ctx, what, state.StopPod{Name: p.Name, UID: p.UID}); err != nil {
@@ -103,7 +111,7 @@ func (su *Supervisor) Idle(p state.Pod) (h driver.History, idle bool, err error)
 		return h, false, err
 	}
 	status, err := su.Runtime.Status(p.UID)
-	if errors.Is(err, pod.ErrNotFound) {
+	if errors.Is(err, pod.ErrNotFound) || su.Sleep.Has(p.UID) {
 		return h, false, nil
 	}
 	if err != nil {

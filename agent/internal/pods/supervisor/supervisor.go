@@ -28,6 +28,14 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
+// Sleeper is what the supervisor needs to know of sleeping pods. WakeToStop and Discard take a locked pod, and ignore one that is awake.
+type Sleeper interface {
+	Has(uid string) bool
+	Wake(ctx context.Context, p state.Pod, why string) (release func(), err error)
+	WakeToStop(ctx context.Context, p state.Pod) error
+	Discard(ctx context.Context, p state.Pod) error
+}
+
 // Supervisor runs the pods of the host driver: it creates, restarts, stops and removes them.
 type Supervisor struct {
 	Node     *node.Node
@@ -45,6 +53,8 @@ type Supervisor struct {
 	Events   *events.Log
 	Changed  *task.Signal // wakes Run
 	Log      *slog.Logger
+	// Sleep is set before the agent starts.
+	Sleep Sleeper
 	// MemoryLost reports whether a pod's pager has failed.
 	MemoryLost func(ctx context.Context, uid string) bool
 
@@ -174,6 +184,10 @@ func (su *Supervisor) Remove(ctx context.Context, p state.Pod) error {
 		return err
 	}
 	defer su.Owner.Unlock(p.UID)
+	p.Deleting = true
+	if err := su.Sleep.WakeToStop(ctx, p); err != nil {
+		return err
+	}
 	if err := su.Proposer.Commit(ctx, what, state.MarkDeleting{Name: p.Name, UID: p.UID}); err != nil {
 		return err
 	}
@@ -182,6 +196,9 @@ func (su *Supervisor) Remove(ctx context.Context, p state.Pod) error {
 
 // stopAndDelete ends a locked pod that is marked as deleting, within its grace period.
 func (su *Supervisor) stopAndDelete(ctx context.Context, p state.Pod) error {
+	if err := su.Sleep.WakeToStop(ctx, p); err != nil {
+		return err
+	}
 	su.releaseOutput(p)
 	if err := su.Runtime.Stop(ctx, p.UID, -1); err != nil && !errors.Is(err, pod.ErrNotFound) {
 		return err

@@ -1,6 +1,7 @@
 package supervisor
 
 import (
+	"context"
 	"fmt"
 	"slices"
 
@@ -17,6 +18,23 @@ func (su *Supervisor) checkVolumes(uid string, names []string) error {
 			} else if restoring {
 				return fmt.Errorf("volume %s is still being restored with pod %s", name, user.Name)
 			}
+		}
+	}
+	return nil
+}
+
+// wakeSharers wakes the pods that share a volume with p. Their file locks exist only while they run.
+func (su *Supervisor) wakeSharers(ctx context.Context, p state.Pod) error {
+	for _, name := range p.Needs.Volumes {
+		for _, user := range su.otherUsers(p.UID, name) {
+			if user.Stopped {
+				continue
+			}
+			release, err := su.Sleep.Wake(ctx, user, "the start of pod "+p.Name+", which shares its volume "+name)
+			if err != nil {
+				return err
+			}
+			release() // it stays awake while the mesh has both
 		}
 	}
 	return nil

@@ -24,6 +24,8 @@ type Containers struct {
 	Owner    *ownership.Owner
 	Proposer *cluster.Proposer
 	Reader   *cluster.Reader
+	// Wake returns when a pod runs, and keeps it awake until release is called.
+	Wake func(ctx context.Context, p state.Pod, why string) (release func(), err error)
 }
 
 // container finds a pod of this node and one of its containers. An empty name selects the first regular container.
@@ -64,6 +66,11 @@ func (h *Containers) Exec(ctx context.Context, e api.Exec) (int, error) {
 	if err != nil {
 		return 0, err
 	}
+	release, err := h.Wake(ctx, p, "drover pod exec")
+	if err != nil {
+		return 0, err
+	}
+	defer release()
 	h.Owner.AwaitUnlocked(p.UID, time.Now())
 	// CRIU can't dump a process that was started by exec, so none may start once a move has begun.
 	if p.Migration != "" || h.Owner.Busy(p.UID) {
@@ -101,6 +108,11 @@ func (h *Containers) CopyFrom(ctx context.Context, at api.Path, tar io.Writer) e
 	if err != nil {
 		return err
 	}
+	release, err := h.Wake(ctx, p, "drover pod cp")
+	if err != nil {
+		return err
+	}
+	defer release()
 	return copyError(what, h.Runtime.CopyFrom(ctx, p.UID, container, at.Path, tar))
 }
 
@@ -111,6 +123,11 @@ func (h *Containers) CopyTo(ctx context.Context, at api.Path, tar io.Reader) err
 	if err != nil {
 		return err
 	}
+	release, err := h.Wake(ctx, p, "drover pod cp")
+	if err != nil {
+		return err
+	}
+	defer release()
 	if err := copyError(what, h.Runtime.CopyTo(ctx, p.UID, container, at.Path, tar)); err != nil {
 		return err
 	}

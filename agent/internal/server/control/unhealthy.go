@@ -25,6 +25,8 @@ func (h *Mesh) troubledPods(v state.View) map[string]string {
 			troubled[p.Name] = fmt.Sprintf("pod %s failed: %s", p.Name, d.Reason)
 		case slices.ContainsFunc(d.Containers, api.Container.BacksOff):
 			troubled[p.Name] = fmt.Sprintf("pod %s is in %s: %s", p.Name, api.CrashLoopBackOff, d.Reason)
+		case d.Phase == api.PodSleeping && d.Reason != "":
+			troubled[p.Name] = fmt.Sprintf("pod %s is asleep: %s", p.Name, d.Reason)
 		case d.Phase == api.PodFrozen && d.Reason != "":
 			troubled[p.Name] = fmt.Sprintf("pod %s is frozen: %s", p.Name, d.Reason)
 		}

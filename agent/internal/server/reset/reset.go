@@ -20,6 +20,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/kubernetes/shield"
 	"github.com/drover-mesh/drover/agent/internal/measure/traffic"
 	"github.com/drover-mesh/drover/agent/internal/network/dns"
+	"github.com/drover-mesh/drover/agent/internal/network/doorbell"
 	"github.com/drover-mesh/drover/agent/internal/network/neighbor"
 	"github.com/drover-mesh/drover/agent/internal/network/policy"
 	"github.com/drover-mesh/drover/agent/internal/network/service"
@@ -46,7 +47,7 @@ func Host(ctx context.Context, c configs.Config, log *slog.Logger) error {
 	// Their network goes first: a copy that waits here for its pod's arrival elsewhere must not tell clients that it ends.
 	errs := []error{fencing.EndAll(ctx, c.RunDir), route.Sweep(ctx, route.Config{Log: log}), shield.RemoveShield()}
 	errs = append(errs, tunnel.StopTraversal(ctx, c.RunDir), tunnel.Sweep(), fence.NewMute(0).Sweep())
-	errs = append(errs, nft.Remove(0, service.Table), nft.Remove(0, policy.Table), nft.Remove(0, traffic.Table))
+	errs = append(errs, nft.Remove(0, service.Table), nft.Remove(0, policy.Table), nft.Remove(0, traffic.Table), nft.Remove(0, doorbell.Table))
 	errs = append(errs, endDrill(ctx, c.RunDir), dns.Remove(ctx, c.RunDir), neighbor.Remove())
 	runtime, err := OpenBareRuntime(c, log)
 	if err == nil {

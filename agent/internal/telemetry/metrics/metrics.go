@@ -79,11 +79,12 @@ type Counters struct {
 	Moves     *Moves
 	Failovers *Failovers
 	Policies  Policies
+	Sleep     *Sleep
 }
 
 // NewCounters returns counters at zero.
 func NewCounters() Counters {
-	return Counters{Moves: newMoves(), Failovers: newFailovers(), Policies: newPolicies()}
+	return Counters{Moves: newMoves(), Failovers: newFailovers(), Policies: newPolicies(), Sleep: newSleep()}
 }
 
 // Service keeps and serves the metrics of one agent.
@@ -122,7 +123,7 @@ func Open(c configs.Config, version string, counters Counters, from Sources, log
 	labelled.MustRegister(buildInfo(version), s.Moves.total, s.Moves.sent, s.Moves.downtime, s.Moves.duration, s.Moves.steps,
 		collector(s.Moves.collectRunning), s.Failovers.total, s.Failovers.stranded, s.Policies.unenforced,
 		collector(s.mesh.collect), collector(s.pods.collect), collector(s.store.collect), collector(from.collectBGP), collector(from.collectPaths),
-		collector(s.mesh.collectUnhealthy))
+		collector(s.mesh.collectUnhealthy), s.Sleep.sleeps, s.Sleep.wakes, s.Sleep.wakeTime)
 	return s, nil
 }
 

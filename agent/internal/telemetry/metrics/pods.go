@@ -24,6 +24,7 @@ var (
 
 var phases = []api.PodPhase{
 	api.PodPending, api.PodRunning, api.PodFrozen, api.PodMigrating, api.PodTerminating, api.PodSucceeded, api.PodFailed, api.PodStopped,
+	api.PodSleeping,
 }
 
 // podsTimeout is how long a scrape waits for a new sample of the pods. After that it serves the previous one.

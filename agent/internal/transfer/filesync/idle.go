@@ -25,7 +25,11 @@ func (s *Syncer) PackIdle(ctx context.Context, w io.Writer, p state.Pod, dirs []
 		}
 		packer.numbered[dir.Name] = &numberedDir{layout: layout, births: !dir.IsRoot()}
 	}
-	return compress(w, func(z *zstd.Encoder) error { return packer.pack(ctx, z, dirs, inUse{}) })
+	return packer.packIdle(ctx, w, dirs)
+}
+
+func (p *Packer) packIdle(ctx context.Context, w io.Writer, dirs []driver.Dir) error {
+	return compress(w, func(z *zstd.Encoder) error { return p.pack(ctx, z, dirs, inUse{}) })
 }
 
 // ApplyIdle applies what PackIdle wrote, within the node's disk limit, and flushes the directories to disk.

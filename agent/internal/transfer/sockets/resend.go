@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"net/netip"
 	"slices"
 
@@ -121,12 +120,11 @@ func unacknowledged(ends endpoints, image []byte) (segments [][]byte, err error)
 	if e.GetOptMask()&hasTimestamps != 0 { // RFC 7323. The peer's echo gives the socket its first RTT sample
 		options = inet.Timestamps(e.GetTimestamp(), 0)
 	}
-	window := min(max(int32(e.GetRcvWup()+e.GetRcvWnd()-e.GetInqSeq()), 0)>>e.GetRcvWscale(), math.MaxUint16)
 	size := max(int(min(e.GetMssClamp(), maxResentSize))-len(options), 1)
 	sequence := e.GetOutqSeq() - e.GetOutqLen()
 	for part := range slices.Chunk(data[:min(len(data), maxResentSegments*size)], size) {
 		s := inet.Segment{
-			From: ends.local, To: ends.remote, Sequence: sequence, Ack: e.GetInqSeq(), Flags: inet.ACK | inet.PSH, Window: uint16(window), Options: options, Data: part,
+			From: ends.local, To: ends.remote, Sequence: sequence, Ack: e.GetInqSeq(), Flags: inet.ACK | inet.PSH, Window: windowOf(e), Options: options, Data: part,
 		}
 		segments, sequence = append(segments, s.Bytes()), sequence+uint32(len(part))
 	}

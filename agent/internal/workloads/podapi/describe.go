@@ -65,6 +65,9 @@ func (h *Pods) Describe(p state.Pod) api.Pod {
 		out.Phase, out.Reason = api.PodPending, why
 		return out
 	}
+	if out.Sleep = h.Sleeper.Describe(p); out.Sleep != nil && out.Sleep.Asleep && !p.Deleting && !p.Stopped {
+		return describeAsleep(p, out)
+	}
 	m, manifestErr := h.manifestOf(p)
 	for i := range out.Containers {
 		c := &out.Containers[i]

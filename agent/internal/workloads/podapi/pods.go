@@ -19,6 +19,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/pods/probe"
 	"github.com/drover-mesh/drover/agent/internal/pods/supervisor"
+	"github.com/drover-mesh/drover/agent/internal/sleep/sleeper"
 	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/state"
 )
@@ -36,6 +37,7 @@ type Pods struct {
 	Readiness  func() cluster.Readiness
 	Measurer   *cluster.Measurer
 	Recovery   *recovery.Recovery
+	Sleeper    *sleeper.Manager
 	Standbys   *standby.Manager
 	Supervisor *supervisor.Supervisor
 	Teardown   *teardown.Teardown
