@@ -69,7 +69,7 @@ func podStatus(p api.Pod) corev1.PodStatus {
 		Phase: corev1.PodPhase(p.Phase), Message: p.Reason, PodIP: p.Address,
 		Conditions: []corev1.PodCondition{{Type: corev1.PodReady, Status: conditionStatus(p.Ready())}},
 	}
-	if p.Phase == api.PodMigrating || p.Phase == api.PodFrozen || p.Phase == api.PodTerminating {
+	if p.Phase == api.PodMigrating || p.Phase == api.PodFrozen || p.Phase == api.PodSleeping || p.Phase == api.PodTerminating {
 		s.Phase = corev1.PodRunning
 	}
 	for _, address := range p.Addresses {

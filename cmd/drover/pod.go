@@ -20,7 +20,7 @@ import (
 func (c *cli) podCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "pod", Short: "Manage pods"}
 	cmd.AddCommand(c.podRun(), c.podList(), c.podGet(), c.podDescribe(), c.podLogs(), c.podExec(), c.podCopy(),
-		c.podStop(), c.podStart(), c.podReplicate(), c.podRemove(), c.podExplain())
+		c.podStop(), c.podStart(), c.podSleep(), c.podWake(), c.podReplicate(), c.podRemove(), c.podExplain())
 	return cmd
 }
 
@@ -164,7 +164,7 @@ func (c *cli) describePod(w io.Writer, p api.Pod) error {
 		{"Name", p.Name}, {"UID", p.UID}, {"Status", p.Status}, {"Reason", p.Reason},
 		{"Node", node}, {"Address", addresses(p)}, {"Epoch", epoch},
 		{"Migration", p.Migration}, {"Created", created}, {"Failover", p.Failover}, {"Standby", c.standby(p.Standby)}, {"Output", outputCommit(p.Standby)},
-	}, c.originFields(p.Origin)...)...)
+	}, append(c.sleepFields(p.Sleep), c.originFields(p.Origin)...)...)...)
 	if err != nil {
 		return err
 	}

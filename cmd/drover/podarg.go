@@ -167,7 +167,9 @@ func (c *cli) onePod(ctx context.Context, client *api.Client, arg string, pick b
 // runningPods returns those of the pods that run. It fails if there is none.
 func runningPods(ctx context.Context, client *api.Client, names []string) ([]api.Pod, error) {
 	pods, err := podsCalled(ctx, client, names)
-	pods = slices.DeleteFunc(pods, func(p api.Pod) bool { return p.Phase != api.PodRunning && p.Phase != api.PodMigrating })
+	pods = slices.DeleteFunc(pods, func(p api.Pod) bool {
+		return p.Phase != api.PodRunning && p.Phase != api.PodMigrating && p.Phase != api.PodSleeping
+	})
 	if err == nil && len(pods) == 0 {
 		err = api.Errorf(api.FailedPrecondition, "", "none of its %d pods runs", len(names)).WithCure("see drover pod ls")
 	}

@@ -345,13 +345,17 @@ func (m *mesh) awaitSettled(t *testing.T, name string) (pod api.Pod) {
 			if err != nil {
 				return err
 			}
-			if p.Phase != api.PodRunning || p.Migration != "" || pod.Node != "" && p.Node != pod.Node {
+			if p.Phase != api.PodRunning && p.Phase != api.PodSleeping || p.Migration != "" || pod.Node != "" && p.Node != pod.Node {
 				pod = api.Pod{}
 				return errors.New(p.Node + " says: " + string(p.Phase) + ", " + p.Reason + " " + p.Migration)
 			}
 			pod = p
 		}
-		if sites := m.copies(t, pod.UID); len(sites) != 1 || sites[0] != pod.Node {
+		want := []string{pod.Node}
+		if pod.Phase == api.PodSleeping {
+			want = nil
+		}
+		if sites := m.copies(t, pod.UID); !slices.Equal(sites, want) {
 			return errors.New("owner " + pod.Node + ", processes on " + strings.Join(sites, " and "))
 		}
 		for _, s := range m.Sites() {
