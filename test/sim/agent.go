@@ -16,6 +16,8 @@ type agent struct {
 	busy   map[string]bool // pods, by UID, that something is being done to
 	moves  []*mover
 	due    bool
+
+	reporting bool // of a pod's sleep
 }
 
 // begin starts an agent.
@@ -31,6 +33,9 @@ func (n *node) begin() {
 		a.recover()
 		a.workOffline()
 		a.save()
+		if n.w.dozy {
+			n.w.d.timer(n.agent, time.Second, "doze", a.doze)
+		}
 		a.catchUp()
 	})
 }

@@ -110,7 +110,7 @@ func (x *mover) restore(step decide.Step) {
 		case n.host.gate(x.move.ID) != nil || n.host.find(x.move.UID) != nil && n.host.find(x.move.UID).move == x.move.ID:
 			return "" // as before
 		}
-		n.host.add(&copied{uid: x.move.UID, pod: x.move.Pod, move: x.move.ID, epoch: x.move.Epoch, memory: image.memory, life: image.life, gated: true})
+		n.host.add(&copied{uid: x.move.UID, pod: x.move.Pod, move: x.move.ID, epoch: x.move.Epoch, memory: image.memory, life: image.life, stored: image.stored, gated: true})
 		n.w.restored(x.move, image)
 		return ""
 	})

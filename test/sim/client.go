@@ -38,6 +38,9 @@ func (c *client) ask() {
 	c.w.d.timer(c.w.outside, c.w.d.between(100*time.Millisecond, 500*time.Millisecond), "input for "+c.pod, c.ask)
 	for _, n := range c.w.nodes {
 		for _, x := range n.host.copies {
+			if x.uid == c.uid && x.stored != nil && (c.w.healed || c.w.d.oneIn(20)) {
+				c.w.ring(n, x)
+			}
 			if x.uid == c.uid && c.w.acts(n, x) {
 				c.compare(n, x)
 				c.input++

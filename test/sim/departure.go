@@ -27,7 +27,7 @@ func departure() map[decide.Step]func(*mover, decide.Step) {
 
 func (x *mover) preflight(step decide.Step) {
 	x.agents(step, 5*time.Millisecond, 50*time.Millisecond, func() string {
-		if c := x.copy(); c == nil || !x.a.n.w.runs(x.a.n, c) {
+		if c := x.copy(); c == nil || !x.asleep && !x.a.n.w.runs(x.a.n, c) {
 			return "the pod does not run"
 		}
 		return ""
@@ -93,6 +93,9 @@ func (x *mover) freeze(step decide.Step) {
 		if c == nil {
 			return "the pod is gone"
 		}
+		if x.freezing = true; x.asleep && c.stored == nil {
+			return "the pod has woken"
+		}
 		c.frozen, c.frozenFor = true, x.move.ID
 		x.a.n.w.froze(x.move, c)
 		if x.a.n.w.strikes(60) {
@@ -120,7 +123,7 @@ func (x *mover) dump(step decide.Step) {
 		case n.agent.dead || x.stopping && n.w.d.oneIn(2): // a stop may come too late
 			return "nobody takes the images"
 		}
-		if x.image = (&checkpoint{memory: c.memory, life: c.life, corrupt: n.w.strikes(25)}); !x.move.Armable {
+		if x.image = (&checkpoint{memory: c.memory, life: c.life, stored: c.stored, corrupt: n.w.strikes(25)}); !x.move.Armable {
 			x.sendImages()
 		}
 		return ""

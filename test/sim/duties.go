@@ -35,6 +35,8 @@ func (a *agent) run(pod state.Pod) {
 		a.destroy(c, "it is of an earlier life")
 	case c == nil:
 		a.begin(pod)
+	case c.stored != nil || c.dozing || pod.Sleep != nil:
+		a.tendSleep(pod, c)
 	case h.stopped[pod.UID] && a.mayRun(pod):
 		if a.n.fence.thaw(pod.UID) {
 			a.n.w.seen.add(fenceThawed)

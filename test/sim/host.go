@@ -44,6 +44,10 @@ type copied struct {
 	frozen    bool // by the agent, for the move frozenFor; kept when that is over
 	frozenFor string
 	gated     bool // restored, and waiting in CRIU's post-restore hook
+
+	stored *image // while it sleeps; it is on the disk then
+	wanted bool   // a packet waits for it
+	dozing bool   // frozen in order to sleep
 }
 
 // A checkpoint is what a dump leaves, and what arrives of it.
@@ -51,6 +55,7 @@ type checkpoint struct {
 	memory
 	life    *life
 	corrupt bool
+	stored  *image // of a pod that moves asleep
 }
 
 // awake says that a host executes anything.
@@ -111,7 +116,8 @@ func (h *host) muted(uid string) bool {
 // lose is a loss of power.
 func (h *host) lose() {
 	h.up = false
-	h.copies, h.images, h.failed = nil, map[string]*checkpoint{}, map[string]bool{}
+	h.copies = slices.DeleteFunc(h.copies, func(c *copied) bool { return c.stored == nil || c.gated })
+	h.images, h.failed = map[string]*checkpoint{}, map[string]bool{}
 	h.mutes, h.stopped = map[string]time.Duration{}, map[string]bool{}
 	clear(h.notes)
 	h.disk.lose()

@@ -15,6 +15,7 @@ const (
 	ruleLost    = "nothing acknowledged is lost by a move"
 	ruleHealed  = "after healing exactly one copy runs, or the loss is reported"
 	ruleLeftBy  = "nothing is left behind"
+	ruleOnce    = "an image is resumed once"
 	ruleGroup   = "a group is activated or aborted as a whole"
 	ruleSteps   = "every step can be done"
 	ruleRetired = "the frozen copy stays until the pod runs at the target"
@@ -22,7 +23,7 @@ const (
 
 // runs says that the processes of a copy execute.
 func (w *world) runs(n *node, c *copied) bool {
-	return !c.frozen && !n.host.stopped[c.uid] && !c.gated && n.host.awake()
+	return !c.frozen && !n.host.stopped[c.uid] && !c.gated && c.stored == nil && n.host.awake()
 }
 
 // acts says that the world can notice a copy: it runs, and the kernel lets its packets out.

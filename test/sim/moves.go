@@ -25,6 +25,8 @@ type mover struct {
 	stopping bool
 	over     bool
 	doomed   bool
+	asleep   bool   // of a source: the pod moves in its sleep
+	freezing bool   // and may not wake any more
 	epoch    uint64 // the latest of the pod that this node heard of while it owned it
 
 	peer   *node // the other end
@@ -58,7 +60,8 @@ func (a *agent) newMover(m decide.Move, end string) *mover {
 // depart begins a move away from here.
 func (a *agent) depart(m decide.Move) *mover {
 	x := a.newMover(m, departing)
-	x.machine = decide.NewSource(m)
+	x.planSleep()
+	x.machine = decide.NewSource(x.move)
 	x.feed(decide.Begin{})
 	x.look()
 	return x
@@ -76,7 +79,8 @@ func (a *agent) goOn(m decide.Move) {
 	after := m.ID + aside
 	m.ID, m.Last = fmt.Sprintf("m-%d", w.moves), w.d.oneIn(3)
 	x := a.newMover(m, departing)
-	x.after, x.machine = after, decide.NewSource(m)
+	x.planSleep()
+	x.after, x.machine = after, decide.NewSource(x.move)
 	x.feed(decide.Begin{})
 	x.look()
 }

@@ -36,7 +36,7 @@ func (a *agent) workOffline() {
 	n, h := a.n, a.n.host
 	v := n.w.log.at(h.lastState)
 	for _, pod := range v.PodsAt(n.name) {
-		if s := h.spec(pod.UID); s == nil || s.boots == h.boots || h.exclusive[pod.Name] != pod.Epoch || !v.Exclusive(n.name, pod) {
+		if s := h.spec(pod.UID); s == nil || s.boots == h.boots || h.has(pod.UID) || h.exclusive[pod.Name] != pod.Epoch || !v.Exclusive(n.name, pod) {
 			continue
 		}
 		h.remember(pod.UID, pod.Epoch)

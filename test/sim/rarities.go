@@ -56,6 +56,9 @@ const (
 	fenceFired        rarity = "fence_fired"
 	fenceFiredAlone   rarity = "fence_fired_without_agent"
 	fenceThawed       rarity = "fence_thawed"
+	wokeElsewhere     rarity = "woke_after_a_move"
+	wokeAfterReboot   rarity = "woke_after_a_reboot"
+	wokeDuringMove    rarity = "woke_during_a_move"
 	mutedAlone        rarity = "muted_without_fence"
 )
 
@@ -68,6 +71,7 @@ func rare() []rarity {
 		ranEarly, pagedEarly, groupEarly, recalled, disarmedByLeader, disarmedByTarget, disarmedUnchanged, meshRestored, restoreForgot,
 		failedOver, failedOverMove, revived, refusedFailover, startedOver, startedOffline, lossReported,
 		leaseRefused, fenceFired, fenceFiredAlone, fenceThawed, mutedAlone,
+		wokeElsewhere, wokeAfterReboot, wokeDuringMove,
 	}
 }
 

@@ -32,6 +32,7 @@ func Once(seed uint64, keep bool) Run {
 	if w.sharp = seed%8 == 1 || seed%8 == 2 || seed%16 == 7; w.sharp {
 		w.pace, length = time.Minute, 3*length
 	}
+	w.dozy = seed%5 == 4
 	w.found(pods)
 	w.live()
 	for w.d.now < length && w.broken == nil {

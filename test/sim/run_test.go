@@ -39,7 +39,7 @@ func TestRules(t *testing.T) {
 	if r := s.First; r != nil {
 		t.Fatalf("seed %d broke the rule %q: %s; replay it: make sim SEED=%d", r.Seed, r.Violation.Rule, r.Violation.What, r.Seed)
 	}
-	for _, what := range []rarity{unknownOutcome, moved, ranEarly, recalled, groupActivated, abortWon, failedOver, fenceFired, movesTakenUp, lossReported} {
+	for _, what := range []rarity{unknownOutcome, moved, ranEarly, recalled, groupActivated, abortWon, failedOver, fenceFired, movesTakenUp, lossReported, wokeElsewhere} {
 		require.Positive(t, s.Seen[string(what)], what)
 	}
 }

@@ -25,6 +25,7 @@ type world struct {
 	together bool          // and they have one node and one failover policy, so that the group can be armed
 	sharp    bool          // faults aim at hand-overs, and are otherwise rare
 	doomed   bool          // the servers may all be lost
+	dozy     bool          // the pods fall asleep now and then
 	pace     time.Duration // the longest time between two faults
 
 	// What is remembered for the sake of the rules.
