@@ -26,7 +26,7 @@ func newBenchCommand() *cobra.Command {
 		Use:   "bench",
 		Short: "Run benchmarks on this machine",
 	}
-	cmd.AddCommand(newBenchMigrate(), newBenchVolume(), newBenchCutover(), newBenchLink(), newBenchKubernetes(), newBenchPlacement(), newBenchIdle())
+	cmd.AddCommand(newBenchMigrate(), newBenchVolume(), newBenchCutover(), newBenchLink(), newBenchKubernetes(), newBenchPlacement(), newBenchIdle(), newBenchWake())
 	return cmd
 }
 

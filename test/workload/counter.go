@@ -98,14 +98,19 @@ func (c *Counter) Start() {
 	go func() {
 		defer close(c.done)
 		for ctx.Err() == nil {
-			asked := time.Now()
-			n, err := c.do("INCR", c.key)
-			c.note(n, time.Since(asked), err)
-			if err != nil {
+			if c.Once() != nil {
 				return
 			}
 		}
 	}()
+}
+
+// Once counts one step.
+func (c *Counter) Once() error {
+	asked := time.Now()
+	n, err := c.do("INCR", c.key)
+	c.note(n, time.Since(asked), err)
+	return err
 }
 
 func (c *Counter) do(command ...string) (int64, error) {
