@@ -49,7 +49,7 @@ func New(
 		Node: env.Node, Driver: env.Driver, Cache: stores.Cache, Checkpoints: stores.Checkpoints, PageReceiver: carry.PageReceiver, Quota: stores.Quota, Log: env.Log,
 	}
 	f.Copies = &copies.Store{Node: env.Node, OwnDirs: files.OwnDirs}
-	f.Sleepers = sleepstore.Store{Node: env.Node}
+	f.Sleepers = sleepstore.Store{Node: env.Node, NoSecrets: env.Config.Offline.NoSecrets}
 	f.Teardown = &teardown.Teardown{
 		Node: env.Node, Events: env.Events, Driver: env.Driver, State: m.Quorum, Cache: stores.Cache, Fence: f.Fence, Flows: net.Flows,
 		Pagers: carry.Pagers, Replicas: f.Replicas, Router: net.Router, Copies: f.Copies,

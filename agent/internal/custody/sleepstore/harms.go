@@ -1,12 +1,15 @@
 package sleepstore
 
 import (
+	"fmt"
 	"slices"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/agent/internal/driver"
+	"github.com/drover-mesh/drover/agent/internal/podconfig"
 	"github.com/drover-mesh/drover/agent/internal/preserve"
+	"github.com/drover-mesh/drover/state"
 )
 
 // NoteDevices sets Devices from the pod's directories.
@@ -36,4 +39,21 @@ func device(dir driver.Dir) uint64 {
 	var st unix.Stat_t
 	_ = unix.Stat(dir.Path, &st) // the restore reports a missing directory
 	return st.Dev
+}
+
+// Forbids returns why this node must not store a pod's memory, or "".
+func (s Store) Forbids(p state.Pod) string {
+	if !s.NoSecrets {
+		return ""
+	}
+	manifest, err := podconfig.Decode(p.Manifest)
+	if err != nil {
+		return err.Error()
+	}
+	for _, u := range podconfig.Uses(&manifest.Spec) {
+		if u.Kind == state.ObjectSecret {
+			return fmt.Sprintf("its memory may hold the Secret %s, which offline.noSecrets keeps off the disk of %s", u.Name, s.Node.Name)
+		}
+	}
+	return ""
 }

@@ -61,7 +61,10 @@ const (
 )
 
 // Store is the sleeping pods of a node. Whoever changes a pod's entry holds the pod's lock.
-type Store struct{ Node *node.Node }
+type Store struct {
+	Node      *node.Node
+	NoSecrets bool // the node's configuration keeps Secrets off its disk
+}
 
 func (s Store) path(uid string, elem ...string) string {
 	return filepath.Join(s.Node.StatePath(node.SleepDir, uid), filepath.Join(elem...))

@@ -32,6 +32,9 @@ func (tr WithSleepers) Check(ctx context.Context, p migrate.Plan, f migrate.Fact
 	if why := node.ReadMemory().Lacks(need); why != "" && p.Pod.Sleep != nil && p.Pod.Sleep.NeedsRoom {
 		offer.Refusals = append(offer.Refusals, migrate.Refusal{Node: tr.Node.Name, Reason: why, Cure: "free some memory there"})
 	}
+	if why := tr.Store.Forbids(p.Pod); why != "" && p.Pod.Sleep != nil {
+		offer.Refusals = append(offer.Refusals, migrate.Refusal{Node: tr.Node.Name, Reason: why, Cure: "move it awake: drover pod wake " + p.Pod.Name})
+	}
 	return offer, err
 }
 

@@ -172,7 +172,7 @@ func (m *Manager) inspect(ctx context.Context, what string, p state.Pod) (migrat
 	if err != nil {
 		return migrate.Facts{}, err
 	}
-	if why := manifest.SleepBlocker(); why != "" {
+	if why := cmp.Or(manifest.SleepBlocker(), m.Store.Forbids(p)); why != "" {
 		return migrate.Facts{}, errors.New(why)
 	}
 	if err := (doctor.Real{}).Try(doctor.SocketDestroy, doctor.Config{}); err != nil {
