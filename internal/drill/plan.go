@@ -154,7 +154,7 @@ func (p *planner) checkReady() error {
 		return alreadyRunning(d.GetName(), d.GetOrigin(), d.GetPod())
 	}
 	switch pod := p.mesh.pod; {
-	case pod.Phase != api.PodRunning:
+	case pod.Phase != api.PodRunning && pod.Phase != api.PodSleeping:
 		return refusal("see drover pod describe "+pod.Name, "pod %s is %s, and a drill needs it running", pod.Name, pod.Phase)
 	case p.scenario.NeedsFailover && !hasPolicy(pod):
 		return refusal("run it with the annotation drover.dev/failover: restart, or give it a standby with drover pod replicate",

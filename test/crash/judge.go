@@ -32,6 +32,12 @@ func (t *trial) judge(ctx context.Context, r *result) {
 		lost = pod.Origin.Lost
 	}
 	if err == nil && t.survives() && !over {
+		if t.asleep {
+			if pod.Phase != api.PodSleeping {
+				r.fail("it is %s, and nothing has asked it to wake", pod.Phase)
+			}
+			t.counter.Start()
+		}
 		await, cancel := context.WithTimeout(ctx, settleWithin)
 		err = t.counter.Await(await, 5)
 		cancel()
@@ -95,7 +101,7 @@ type lostError struct{ reason string }
 
 func (e *lostError) Error() string { return "it is said to be lost: " + e.reason }
 
-// settled returns the pod if no move of it is open, all agents agree who owns it, and it runs there alone.
+// settled returns the pod if no move of it is open, all agents agree who owns it, and it runs there alone or sleeps.
 func (t *trial) settled(ctx context.Context) (pod api.Pod, err error) {
 	g := t.ground
 	for i, s := range g.Sites() {
@@ -117,7 +123,7 @@ func (t *trial) settled(ctx context.Context) (pod api.Pod, err error) {
 	}
 	at := g.running(t.pod.UID)
 	switch {
-	case pod.Phase == api.PodRunning && slices.Equal(at, []string{pod.Node}):
+	case pod.Phase == api.PodRunning && slices.Equal(at, []string{pod.Node}), t.asleep && pod.Phase == api.PodSleeping && len(at) == 0:
 		return pod, nil
 	case len(at) == 0 && (pod.Phase == api.PodFailed || pod.Phase == api.PodStopped) && pod.Reason != "":
 		return pod, &lostError{pod.Reason}

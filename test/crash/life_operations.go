@@ -51,12 +51,12 @@ func (e *edge) checkKinds(only string) error {
 
 func (e *edge) oneOf(choices ...string) string { return choices[e.rand.IntN(len(choices))] }
 func (e *edge) anySite() string                { return e.Sites()[e.rand.IntN(sites)].Name }
-func (e *edge) anyDatabase() string            { return e.oneOf(safePod, plainPod) }
+func (e *edge) anyDatabase() string            { return e.oneOf(safePod, plainPod, sleepyPod) }
 
 // anyHost returns a site, mostly that of a database.
 func (e *edge) anyHost() string {
 	site := e.anySite()
-	return cmp.Or(e.hosts[e.oneOf(safePod, safePod, plainPod, "")], site)
+	return cmp.Or(e.hosts[e.oneOf(safePod, safePod, plainPod, sleepyPod, "")], site)
 }
 
 func (e *edge) operations() []kind {
@@ -87,6 +87,7 @@ func (e *edge) operations() []kind {
 			return s
 		}},
 		{"exec", func() step { return typed("pod exec %s -- sleep %d", e.anyDatabase(), e.rand.IntN(15)) }},
+		{"sleep", func() step { return typed("pod %s %s", e.oneOf("sleep", "sleep", "wake"), e.anyDatabase()) }},
 		{"rotate", func() step {
 			s := typed("mesh %s", e.oneOf("rotate-ca", "rotate-secrets-key"))
 			s.then = func(ctx context.Context) error { return e.admin(ctx, s.name+" --watch") }
@@ -116,7 +117,7 @@ func (e *edge) drain() step {
 		}
 		pods, err := e.Client(e.server()).ListPods(ctx, false)
 		for _, p := range pods {
-			if p.Node == site && p.Phase == api.PodRunning {
+			if p.Node == site && (p.Phase == api.PodRunning || p.Phase == api.PodSleeping) {
 				e.found(&e.report.Stuck, "a drain left a pod", fmt.Errorf("%s runs on %s", p.Name, site))
 			}
 		}

@@ -17,10 +17,10 @@ import (
 	"github.com/drover-mesh/drover/test/workload"
 )
 
-// The pods that store the clients' writes. Only the first has a standby.
-const safePod, plainPod = "safe-0", "plain-0"
+// The pods that store the clients' writes. Only the first has a standby. The last sleeps between two writes.
+const safePod, plainPod, sleepyPod = "safe-0", "plain-0", "sleepy-0"
 
-// shop is what should run: two Redis that sync each write, and an application that starts only once it reaches one of them.
+// shop is what should run: three Redis that sync each write, and an application that starts only once it reaches one of them.
 type shop struct{ version, replicas int }
 
 func (s shop) manifests() string {
@@ -35,6 +35,7 @@ func (s shop) manifests() string {
 		"{apiVersion: v1, kind: Service, metadata: {name: plain}, spec: {selector: {app: plain}, ports: [{port: 6379}]}}",
 		fmt.Sprintf(database, "safe", "drover.dev/failover: standby, drover.dev/standby-every: 5s, standby.drover.dev/owner-wait: 0s", s.version),
 		fmt.Sprintf(database, "plain", "", s.version),
+		fmt.Sprintf(database, "sleepy", "drover.dev/sleep-after: 1s", s.version),
 		fmt.Sprintf(`{apiVersion: apps/v1, kind: Deployment, metadata: {name: app}, spec: {replicas: %d, selector: {matchLabels: {app: app}},
   template: {metadata: {labels: {app: app}}, spec: {terminationGracePeriodSeconds: 3,
     initContainers: [{name: wait, image: shop, imagePullPolicy: Never, command: [sh, -c, "until timeout 3 redis-cli -h plain ping; do sleep 1; done"]}],
@@ -68,8 +69,9 @@ func (e *edge) open(ctx context.Context) error {
 	if err := retry(ctx, e.ready); err != nil {
 		return err
 	}
-	for _, name := range []string{safePod, plainPod} {
-		e.writers = append(e.writers, newWriter(e.ground, e.pod(ctx, name)))
+	const often, rarely = 100 * time.Millisecond, 12 * time.Second
+	e.writers = []*writer{
+		newWriter(e.ground, e.pod(ctx, safePod), often), newWriter(e.ground, e.pod(ctx, plainPod), often), newWriter(e.ground, e.pod(ctx, sleepyPod), rarely),
 	}
 	return nil
 }
@@ -86,11 +88,11 @@ func (e *edge) ready(ctx context.Context) error {
 		return err
 	}
 	pods, err := e.Client(e.server()).ListPods(ctx, false)
-	if err != nil || len(pods) != 2+e.wanted.replicas {
+	if err != nil || len(pods) != 3+e.wanted.replicas {
 		return errors.Join(err, fmt.Errorf("there are %d pods", len(pods)))
 	}
 	for _, p := range pods {
-		if e.hosts[p.Name] = p.Node; p.Phase != api.PodRunning || !p.Ready() {
+		if e.hosts[p.Name] = p.Node; p.Phase != api.PodRunning && p.Phase != api.PodSleeping || !p.Ready() {
 			return fmt.Errorf("pod %s is %s: %s", p.Name, p.Phase, p.Reason)
 		}
 		if s := p.Standby; p.Name == safePod && (time.Since(s.Taken) > 15*time.Second || s.Problem != "") {

@@ -25,15 +25,16 @@ import (
 type writer struct {
 	pod    string
 	client *redis.Client
+	pause  time.Duration // between two writes
 
 	mu      sync.Mutex
 	acked   map[string]time.Time
 	address string // a new pod may have another
 }
 
-func newWriter(g *ground, p api.Pod) *writer {
+func newWriter(g *ground, p api.Pod, pause time.Duration) *writer {
 	logging.Disable()
-	w := &writer{pod: p.Name, address: p.Address, acked: map[string]time.Time{}}
+	w := &writer{pod: p.Name, pause: pause, address: p.Address, acked: map[string]time.Time{}}
 	dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
 		w.mu.Lock()
 		address := net.JoinHostPort(w.address, "6379")
@@ -46,7 +47,7 @@ func newWriter(g *ground, p api.Pod) *writer {
 
 func (w *writer) run(ctx context.Context) {
 	defer w.client.Close()
-	for n := 0; task.Pause(ctx, 100*time.Millisecond) == nil; n++ {
+	for n := 0; task.Pause(ctx, w.pause) == nil; n++ {
 		if value := fmt.Sprintf("write-%08d", n); w.client.SAdd(ctx, "writes", value).Err() == nil {
 			w.mu.Lock()
 			w.acked[value] = time.Now()

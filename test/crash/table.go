@@ -39,6 +39,8 @@ type testCase struct {
 	point point
 	fault fault
 	early bool // the pod does not wait for the activation
+	// asleep has the pod fall asleep first. Its client sends nothing until the mesh has settled.
+	asleep bool
 }
 
 func (c testCase) name() string { return string(c.point) + " x " + c.fault.name + c.order() }
@@ -46,13 +48,18 @@ func (c testCase) name() string { return string(c.point) + " x " + c.fault.name 
 func (c testCase) order() string {
 	if c.early {
 		return " (early)"
+	} else if c.asleep {
+		return " (asleep)"
 	}
 	return ""
 }
 
 // survives says whether a host with all that the pod is outlives the fault: the source has it until all has arrived at the
-// target, and its frozen copy is as good until the pod runs there.
+// target, and its frozen copy is as good until the pod runs there. A sleeping pod is on a disk at all times.
 func (c testCase) survives() bool {
+	if c.asleep {
+		return true
+	}
 	switch c.fault.loses {
 	case source:
 		return c.point.from("target.restore")
@@ -66,7 +73,7 @@ func (c testCase) survives() bool {
 // its target went down when it was free to resume the pod, and nobody can tell whether it did. With an early hand-over that is so from the
 // freeze on, because the source waits for no answer before it hands the pod over.
 func (c testCase) mayForget() bool {
-	return c.fault.policy || c.fault.loses == target && (c.point.from("target.gate") || c.early && c.point.from("source.final"))
+	return c.fault.policy || !c.asleep && c.fault.loses == target && (c.point.from("target.gate") || c.early && c.point.from("source.final"))
 }
 
 // arrives says whether the pod must come to the target all the same: as long as it runs at its source the move waits for its link, and
@@ -75,7 +82,8 @@ func (c testCase) arrives() bool {
 	return slices.Contains([]string{"link-cut", "source-agent", "target-agent"}, c.fault.name) && c.point.from("source.reserve") && !c.point.from("source.freeze")
 }
 
-// rows returns the cases without their faults. An early hand-over has rows only where the two orders differ.
+// rows returns the cases without their faults. An early hand-over has rows only where the two orders differ. A sleeping
+// pod has none where memory is read from processes.
 func rows() (all []testCase) {
 	for _, p := range points() {
 		if p != "target.arm" {
@@ -83,6 +91,9 @@ func rows() (all []testCase) {
 		}
 		if p.from("source.freeze") && !p.from("source.retire") {
 			all = append(all, testCase{point: p, early: true})
+		}
+		if !slices.Contains([]point{"source.precopy", "target.precopy", "source.seized", "target.arm", "source.handover"}, p) {
+			all = append(all, testCase{point: p, asleep: true})
 		}
 	}
 	return all
@@ -92,7 +103,7 @@ func allCases() (all []testCase) {
 	faults := faults()
 	for _, c := range rows() {
 		for _, c.fault = range faults {
-			if c.fault.fits(c.point) {
+			if c.fault.fits(c.point) && (!c.asleep || c.fault.name != "criu") {
 				all = append(all, c)
 			}
 		}

@@ -62,7 +62,7 @@ func TestWhatAPodSurvives(t *testing.T) {
 func TestWhatAMoveWaitsFor(t *testing.T) {
 	var waits []string
 	for _, c := range allCases() {
-		if c.arrives() {
+		if c.arrives() && !c.asleep {
 			waits = append(waits, c.name())
 		}
 	}

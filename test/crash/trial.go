@@ -104,6 +104,9 @@ func (t *trial) begin(ctx context.Context, seed uint64, r *result) error {
 	if t.pod, err = g.Run(ctx, redis, t.source); err != nil {
 		return err
 	}
+	if t.asleep {
+		return t.putToSleep(ctx)
+	}
 	if t.counter, err = drilllab.Count(ctx, g.Dialer(lab.ClientSite), t.pod); err != nil {
 		return err
 	}
@@ -113,6 +116,20 @@ func (t *trial) begin(ctx context.Context, seed uint64, r *result) error {
 	}
 	if r.Standby = dice.IntN(2) == 0; r.Standby {
 		return t.replicate(ctx)
+	}
+	return nil
+}
+
+// putToSleep leaves the pod asleep, with a client that has counted once.
+func (t *trial) putToSleep(ctx context.Context) (err error) {
+	if t.counter, err = workload.NewCounter(ctx, t.ground.Dialer(lab.ClientSite), net.JoinHostPort(t.pod.Address, "6379")); err != nil {
+		return err
+	}
+	if err = errors.Join(t.counter.Fill(ctx, 1<<20), t.counter.Once()); err == nil {
+		_, err = t.ground.Client(t.source).SleepPod(ctx, podName)
+	}
+	if err != nil {
+		return errors.Join(err, t.counter.Close())
 	}
 	return nil
 }

@@ -105,7 +105,7 @@ func podSettled(t Target, pod api.Pod) error {
 		return fmt.Errorf("move %s is still open", pod.Migration)
 	case t.StateLoss && hasEnded(pod):
 		return nil
-	case pod.Phase != api.PodRunning:
+	case pod.Phase != api.PodRunning && pod.Phase != api.PodSleeping:
 		return fmt.Errorf("the pod is %s on %s (%s)", pod.Phase, pod.Node, cmp.Or(pod.Reason, "no reason given"))
 	}
 	for _, name := range pod.UnreadyContainers() {
