@@ -105,6 +105,10 @@ func newMesh(t testing.TB, sites, nodeCount, podCount, moving int) *mesh {
 			Name: fmt.Sprint(app, "-", i), UID: fmt.Sprint(i), Node: node.Name, Site: node.Site, Phase: api.PodRunning, Epoch: 1, Created: time.Now().Add(-5 * time.Hour),
 			Address: fmt.Sprintf("10.88.%d.%d", i/250, i%250+2), Containers: []api.Container{{Name: app, Image: app + ":7", State: "Running", Ready: true}},
 		})
+		if i == 4 {
+			pods[i].Phase, pods[i].Containers[0].State = api.PodSleeping, string(api.PodSleeping)
+			pods[i].Sleep = &api.Sleep{AfterS: 300, Asleep: true, Since: time.Now().Add(-time.Hour), Bytes: 40 << 20, WokenBy: hostile, WokeAt: time.Now().Add(-2 * time.Hour)}
+		}
 		if i%331 == 6 {
 			pods[i].Status, pods[i].Reason = "CrashLoopBackOff", hostile
 			pods[i].Containers[0] = api.Container{

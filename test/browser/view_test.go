@@ -128,6 +128,7 @@ func TestViews(t *testing.T) {
 		for _, page := range []struct{ name, address, text string }{
 			{"pods", "#/pods", "search-6"},
 			{"pod", "#/pods/search-6", hostile},
+			{"sleeping", "#/pods/db-4", "40.0 MiB on disk"},
 			{"nodes", "#/nodes?site=amsterdam", "Round trips from amsterdam"},
 			{"node", "#/nodes/frankfurt-1", "note=" + hostile},
 			{"topology", "#/topology", "40.0 KiB/s"},
@@ -144,6 +145,9 @@ func TestViews(t *testing.T) {
 
 		b.Go("#/topology")
 		b.AwaitText("td", "relayed by new-york-1: the NAT of frankfurt-1 changes ports")
+
+		b.Go("#/pods/db-4")
+		b.AwaitText(".heading .badge.idle", "Sleeping")
 
 		b.Go("#/pods/search-6")
 		b.AwaitText(".heading", "CrashLoopBackOff")

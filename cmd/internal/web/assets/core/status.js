@@ -4,6 +4,7 @@ import { capital } from './format.js';
 
 const POD_TONES = {
   Running: 'good', Migrating: 'busy', Frozen: 'busy', Pending: 'warn', NotReady: 'warn', Unknown: 'warn', Terminating: 'idle', Succeeded: 'idle', Stopped: 'idle',
+  Sleeping: 'idle',
 };
 const MOVE_TONES = { running: 'busy', succeeded: 'good', cancelled: 'idle', refused: 'warn', interrupted: 'warn' };
 const WORKLOAD_TONES = { Ready: 'good', Scheduled: 'good', Progressing: 'busy', Active: 'busy', Failed: 'bad' };

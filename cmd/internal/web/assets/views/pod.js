@@ -62,9 +62,19 @@ function details(p, used) {
     ['Address', h('span.mono', (p.addresses ?? [p.address]).join(', '))],
     ['Created', ago(p.created)],
     ['Epoch', p.epoch],
+    ...sleepFields(p.sleep),
     ['Failover', p.failover ?? 'none'],
     ['Standby', standby && [standby.node ? [nodeLink(standby.node), ', taken ', ago(standby.taken)] : 'none yet', standby.problem && h('p', standby.problem)]],
     ['Started from', origin && [`${origin.kind}, `, ago(origin.at), origin.lost && h('p.muted', origin.lost)]]);
+}
+
+function sleepFields({ asleep, since, bytes, afterSeconds, keptAwakeBy, activeAt, wokenBy, wokeAt } = {}) {
+  return [
+    ['Fell asleep', asleep && since && [ago(since), `, ${size(bytes)} on disk`]],
+    ['Sleeps after', afterSeconds && span(afterSeconds * 1000)],
+    ['Kept awake', keptAwakeBy && [ago(activeAt), `: ${keptAwakeBy}`]],
+    ['Last woken', wokenBy && [ago(wokeAt), ` by ${wokenBy}`]],
+  ];
 }
 
 function containerStatus(c) {
