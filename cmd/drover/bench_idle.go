@@ -21,7 +21,7 @@ func newBenchIdle() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "idle",
 		Short: "Measure what an idle node costs",
-		Long: `Starts a temporary lab of three servers and some plain nodes, and spreads sleeping pods behind a Service over it.
+		Long: `Starts a temporary lab of three servers and some plain nodes, and spreads idle pods behind a Service over it.
 When the mesh has settled, it measures each agent's CPU time and memory, and the bytes that its site sends and receives.
 That takes about six minutes. The lab is always removed at the end. Needs root.`,
 		Example: "  drover bench idle\n  drover bench idle --sites 12 --pods 100 --output json",

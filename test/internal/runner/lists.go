@@ -13,6 +13,7 @@ var firstMoves = []string{
 var atMostOneCopy = []string{
 	"TestANodeWorksWithoutTheMeshAfterAReboot",
 	"TestAShortCutFailsNothingOver",
+	"TestASleepingPodOutlivesItsAgentAndItsHost",
 	"TestFenceNeedsNoAgent",
 	"TestFrozenCopyIsRevivedWhenTheTargetIsLost",
 	"TestMeshIsRestoredAfterAllServersAreLost",
@@ -53,6 +54,8 @@ var slowKubernetesTests = []string{
 
 // inStrictMeshes run a second time where plain nodes own the pods.
 var inStrictMeshes = []string{
+	"TestAPodWakesWhereThereIsMemory",
+	"TestASleepingPodMovesWithoutWaking",
 	"TestPodsThatShareAClaimMoveTogether",
 	"TestCancelledMoveIsUndone",
 	"TestDrainTakesStoppedPodsAndVolumes",
