@@ -14,7 +14,8 @@ stores() {
 levels() {
 	for part in levels objects network trust placement $([ ! -e "$release/state/copy.go" ] || echo copies) $([ ! -e "$release/state/namespace.go" ] || echo workloads) \
 		$([ ! -e "$release/state/kubernetes_shared.go" ] || echo sharing) $([ ! -e "$release/state/nat.go" ] || echo nat) \
-		$([ ! -e "$release/state/arm.go" ] || echo handover) $([ ! -e "$release/state/revision.go" ] || echo operations); do
+		$([ ! -e "$release/state/arm.go" ] || echo handover) $([ ! -e "$release/state/revision.go" ] || echo operations) \
+		$([ ! -e "$release/state/sleep.go" ] || echo sleep); do
 		OUT=$scratch/levels/$part "$here/write.sh" "$commit" $part
 		(cd "$scratch/levels/$part" && tar -xf raft.tar.gz --one-top-level && rm raft.tar.gz)
 	done

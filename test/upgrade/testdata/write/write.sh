@@ -15,9 +15,10 @@
 #        write.sh COMMIT nat        the same of feature level 11
 #        write.sh COMMIT handover   the same of feature level 12
 #        write.sh COMMIT operations the same of feature level 13
+#        write.sh COMMIT sleep      the same of feature level 14
 #        write.sh COMMIT kubernetes the files of a Kubernetes node
 set -euo pipefail
-commit=${1:?usage: write.sh COMMIT [journal|image|levels|objects|network|trust|placement|copies|workloads|sharing|nat|handover|operations|kubernetes]}
+commit=${1:?usage: write.sh COMMIT [journal|image|levels|objects|network|trust|placement|copies|workloads|sharing|nat|handover|operations|sleep|kubernetes]}
 . "$(dirname "$0")/common.sh"
 
 # add_fill DIR adds the function fill to a writer.
@@ -32,7 +33,7 @@ if [ "${2-}" = image ]; then
 	pack image "$scratch/image"
 	exit 0
 fi
-if [[ ${2-} =~ ^(levels|objects|network|trust|placement|copies|workloads|sharing|nat|handover|operations)$ ]]; then
+if [[ ${2-} =~ ^(levels|objects|network|trust|placement|copies|workloads|sharing|nat|handover|operations|sleep)$ ]]; then
 	cp -r "$here/$2" "$scratch/tree/cmd/"
 	cp "$here"/stores/{history,must}.go "$scratch/tree/cmd/$2/"
 	add_fill "cmd/$2"
