@@ -82,8 +82,12 @@ func (c testCase) arrives() bool {
 	return slices.Contains([]string{"link-cut", "source-agent", "target-agent"}, c.fault.name) && c.point.from("source.reserve") && !c.point.from("source.freeze")
 }
 
-// rows returns the cases without their faults. An early hand-over has rows only where the two orders differ. A sleeping
-// pod has none where memory is read from processes.
+// sleepingPoints lie before and after each step in which the move of a sleeping pod differs.
+func sleepingPoints() []point {
+	return []point{"target.presync", "source.freeze", "source.dumped", "target.restore", "target.gate", "target.resume", "target.release", "source.retire"}
+}
+
+// rows returns the cases without their faults. An early hand-over has rows only where the two orders differ.
 func rows() (all []testCase) {
 	for _, p := range points() {
 		if p != "target.arm" {
@@ -92,7 +96,7 @@ func rows() (all []testCase) {
 		if p.from("source.freeze") && !p.from("source.retire") {
 			all = append(all, testCase{point: p, early: true})
 		}
-		if !slices.Contains([]point{"source.precopy", "target.precopy", "source.seized", "target.arm", "source.handover"}, p) {
+		if slices.Contains(sleepingPoints(), p) {
 			all = append(all, testCase{point: p, asleep: true})
 		}
 	}

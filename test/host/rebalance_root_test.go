@@ -69,10 +69,12 @@ func TestPodsFollowTheirClients(t *testing.T) {
 		require.ErrorContains(t, err, why)
 	}
 
+	m.do(t, "sin", "pod", "sleep", "cache")
 	client := clientAt("fra")
 	awaitOutput("redis nyc fra", "rebalance")
 	t.Log(m.do(t, "sin", "rebalance", "--apply"))
-	require.Equal(t, "fra", m.awaitSettled(t, "cache").Node)
+	cache := m.awaitSettled(t, "cache")
+	require.Equal(t, "Sleeping on fra", cache.Status+" on "+cache.Node)
 	require.Contains(t, m.do(t, "sin", "rebalance", "--apply", "-o", "json"), `"moved": 0`)
 	m.requireUnharmed(t, client)
 

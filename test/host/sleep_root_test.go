@@ -3,6 +3,8 @@
 package host
 
 import (
+	"errors"
+	"context"
 	"fmt"
 	"net"
 	"strings"
@@ -67,6 +69,33 @@ func TestASleepingPodWakesForWhatIsMeantForIt(t *testing.T) {
 	assert.Equal(t, "up 1", n.ask("call localhost 9100"), "its connection with itself")
 	assert.Zero(t, n.get().Restarts())
 	m.awaitEvents(t, "ams", since, "Asleep nap: fell asleep on request", "Woken nap: woken in")
+	n.sleep()
+	metrics := string(httpGet(t, m.forwardMetrics(t, "ams"), "/metrics"))
+	for _, series := range []string{`pods{.*"Sleeping".*} 1`, `sleeps_total{.*"succeeded".*} [1-9]`, `wakes_total{.*"succeeded".*} [1-9]`, `wake_duration_seconds_count.* [1-9]`} {
+		assert.Regexp(t, "\ndrover_"+series, metrics)
+	}
+}
+
+func TestASleepingPodIgnoresWhatItsPolicyDenies(t *testing.T) {
+	m := begin(t)
+	n := m.napper(t, "ams", napperPod("nap", "", "", ""))
+	m.applyAll(t, `{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: nap}, spec: {podSelector: {matchLabels: {app: nap}},
+  ingress: [{ports: [{protocol: UDP, port: 7000}]}]}}`)
+	t.Cleanup(func() { m.inSite(t, m.adminSite("ams"), "drover delete networkpolicy nap") })
+	denied := func() error {
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		defer cancel()
+		conn, err := m.Dialer(lab.ClientSite)(ctx, "tcp", net.JoinHostPort(n.pod.Address, "7000"))
+		if err == nil {
+			return errors.Join(errors.New("it accepts connections"), conn.Close())
+		}
+		return nil
+	}
+	eventually(t, "the policy holds", denied)
+	n.sleep()
+	require.NoError(t, denied())
+	n.requireAsleep()
+	n.askOn(n.dial("udp", n.pod.Address), "")
 }
 
 func TestAPacketThatArrivesWhileAPodFallsAsleepIsDelivered(t *testing.T) {
@@ -343,7 +372,10 @@ func TestOtherFeaturesKnowSleepingPods(t *testing.T) {
 	const claim = "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: naps}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}"
 	m.loadPython(t)
 	m.applyAll(t, claim, napperPod("nap", "", mount, volume))
-	t.Cleanup(func() { m.inSite(t, admin, "drover delete pod/nap pvc/naps --wait") })
+	t.Cleanup(func() {
+		m.inSite(t, admin, "drover delete pod/nap pvc/naps")
+		eventually(t, "removing the volume", func() error { return m.clients["ams"].RemoveVolume(context.Background(), "naps") })
+	})
 	n := m.meetNapper(t, m.awaitSettled(t, "nap"))
 	n.sleep()
 

@@ -44,6 +44,10 @@ func TestDrill(t *testing.T) {
 	assert.Regexp(t, p.Spec.NodeName+`.*\d%`, e.on("ams", kubelab.NodeCLI, "top", "nodes"))
 	_, err := e.tryOn("ams", kubelab.NodeCLI, "migrate", name, "--to", east)
 	assert.ErrorContains(t, err, "use kubectl drover migrate", "only a drill may move it without the cluster's permission")
+	for _, pod := range []string{name, "web"} {
+		_, err = e.tryOn("ams", kubelab.NodeCLI, "pod", "sleep", pod)
+		assert.ErrorContains(t, err, "the kubelet's pods can't sleep")
+	}
 
 	out := e.on("ams", "sh", "-c", `echo "$1" | "$0" drill run - --pod "$2" --output json`, kubelab.NodeCLI, drillScenario, name)
 	var r report.Report
