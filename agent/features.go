@@ -18,7 +18,6 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/podconfig"
 	"github.com/drover-mesh/drover/agent/internal/pods"
 	"github.com/drover-mesh/drover/agent/internal/server"
-	"github.com/drover-mesh/drover/agent/internal/sleep"
 	"github.com/drover-mesh/drover/agent/internal/telemetry"
 	"github.com/drover-mesh/drover/agent/internal/telemetry/history"
 	"github.com/drover-mesh/drover/agent/internal/transfer"
@@ -60,11 +59,10 @@ func (a *agent) build(ctx context.Context, tasks *task.Group) (err error) {
 		return err
 	}
 	f.Pipeline = pipeline.New(env, host, f.Mesh, f.Telemetry, f.Transfer, f.Network, f.Drills, f.Custody)
-	f.Pods = pods.New(env, a.runtime, a.hostPods, f.Mesh, f.Trust, f.Transfer, f.Network, f.Custody, f.Pipeline)
-	f.Sleep = sleep.New(env, a.stores.Quota, f.Mesh, f.Telemetry, f.Network, f.Custody, f.Pipeline, f.Pods)
+	f.Pods = pods.New(env, a.runtime, a.hostPods, a.stores.Quota, f.Mesh, f.Telemetry, f.Trust, f.Transfer, f.Network, f.Custody, f.Pipeline)
 	f.Failover = failover.New(env, a.stores, f.Mesh, f.Telemetry, f.Measure, f.Transfer, f.Network, f.Custody, f.Pipeline, f.Pods)
-	f.Workloads = workloads.New(env, f.Mesh, f.Trust, f.Measure, f.Custody, f.Pods, f.Sleep, f.Failover)
-	f.Moves = moves.New(env, a.stores.Quota, a.kubelet.Moves, f.Mesh, f.Telemetry, f.Measure, f.Transfer, f.Custody, f.Pipeline, f.Pods, f.Sleep, f.Failover, f.Workloads)
+	f.Workloads = workloads.New(env, f.Mesh, f.Trust, f.Measure, f.Custody, f.Pods, f.Failover)
+	f.Moves = moves.New(env, a.stores.Quota, a.kubelet.Moves, f.Mesh, f.Telemetry, f.Measure, f.Transfer, f.Custody, f.Pipeline, f.Pods, f.Failover, f.Workloads)
 	if f.Kubernetes, err = kubernetes.New(env, a.kubelet, f.Mesh, f.Telemetry, f.Measure, f.Transfer, f.Network, f.Drills, f.Custody, f.Pipeline, f.Moves); err != nil {
 		return err
 	}
@@ -76,7 +74,7 @@ func (a *agent) build(ctx context.Context, tasks *task.Group) (err error) {
 	return nil
 }
 
-// Besides [kubernetes.Steps] and the supervisor's Sleep, these are the only calls into a feature that is built later than the caller.
+// Besides [kubernetes.Steps], these are the only calls into a feature that is built later than the caller.
 
 func (a *agent) awaitDeparture(ctx context.Context, p state.Pod) error {
 	return a.features.Moves.Live.AwaitDeparture(ctx, p)
@@ -84,7 +82,7 @@ func (a *agent) awaitDeparture(ctx context.Context, p state.Pod) error {
 
 func (a *agent) gated(uid string) bool {
 	ends := a.features.Pipeline
-	return ends.Restorer.Gated(ends.Arrivals.Of(uid)) || a.features.Failover.Resumer.Gated(uid) || a.features.Sleep.Sleeper.Gated(uid)
+	return ends.Restorer.Gated(ends.Arrivals.Of(uid)) || a.features.Failover.Resumer.Gated(uid) || a.features.Pods.Sleeper.Gated(uid)
 }
 
 func (a *agent) usesClusterDNS(uid string) bool {

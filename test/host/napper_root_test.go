@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/test/lab"
 )
 
@@ -154,4 +155,23 @@ func (n *napper) requireWokenBy(pattern string) {
 	n.t.Helper()
 	n.await("Running")
 	require.Regexp(n.t, "Last woken: .* by "+pattern, n.m.do(n.t, "nyc", "pod", "describe", n.pod.Name))
+}
+
+// post sends a request, and gives it time to reach the pod's node, which shows no sign of that.
+func (n *napper) post(c *napperConn) {
+	n.send(c, "")
+	<-time.After(300 * time.Millisecond)
+}
+
+func (n *napper) requireAsleepFor(d time.Duration) {
+	n.t.Helper()
+	throughout(n.t, d, func() { n.requireAsleep() })
+}
+
+// throughout checks something again and again for a while.
+func throughout(t *testing.T, d time.Duration, check func()) {
+	t.Helper()
+	for end := time.Now().Add(d); time.Now().Before(end) && task.Sleep(t.Context(), 200*time.Millisecond); {
+		check()
+	}
 }

@@ -3,8 +3,8 @@
 package host
 
 import (
-	"errors"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"strings"
@@ -38,8 +38,7 @@ func TestASleepingPodWakesForWhatIsMeantForIt(t *testing.T) {
 	assert.Contains(t, m.do(t, "nyc", "pod", "sleep", "nap"), "is asleep", "a second time")
 	m.inSite(t, "ams", "nft flush ruleset")
 	const nap = 6 * time.Second
-	time.Sleep(nap)
-	n.requireAsleep()
+	n.requireAsleepFor(nap)
 
 	t.Log("an open connection")
 	_, err = fmt.Sscan(n.ask("clocks"), &runningAfter, &wallAfter)
@@ -103,7 +102,7 @@ func TestAPacketThatArrivesWhileAPodFallsAsleepIsDelivered(t *testing.T) {
 	n := m.napper(t, "ams", napperPod("nap", "", "", ""))
 	udp := n.dial("udp", n.pod.Address)
 	for _, point := range []string{"sleep.dumped", "sleep.committed"} {
-		met := m.meet(t, "ams", point, func() { n.send(udp, ""); time.Sleep(200 * time.Millisecond) })
+		met := m.meet(t, "ams", point, func() { n.post(udp) })
 		_, stderr, _ := m.drover(t, m.adminSite("ams"), "pod", "sleep", "nap")
 		require.True(t, met(), stderr)
 		assert.Equal(t, point == "sleep.dumped", strings.Contains(stderr, "it was interrupted by UDP from"), stderr)
@@ -118,7 +117,7 @@ func TestAPacketThatArrivesWhileAPodFallsAsleepIsDelivered(t *testing.T) {
 		n.await("Running")
 		tried := make(chan struct{})
 		go func() { defer close(tried); _, _ = m.clients["ams"].SleepPod(t.Context(), "nap") }()
-		time.Sleep(took * time.Duration(step) / 20)
+		<-time.After(took * time.Duration(step) / 20)
 		n.askOn([]*napperConn{n.conn, udp}[step%2], "")
 		<-tried
 		n.ask("")
@@ -147,7 +146,7 @@ func TestAnIdlePodFallsAsleepDespiteProbesAndScrapes(t *testing.T) {
 	for request, why := range map[string]string{"spin 8": `it used \d+m of CPU`, "push " + caller.pod.Address + " 8": "UDP to " + caller.pod.Address + ":9"} {
 		n.ask(request)
 		n.await("Running")
-		time.Sleep(7 * time.Second)
+		throughout(t, 7*time.Second, func() { require.Equal(t, "Running", n.get().Status) })
 		assert.Regexp(t, `(?s)Status: +Running.*Sleeps after: +4s\nKept awake: .*: `+why, m.do(t, "nyc", "pod", "describe", "nap"))
 		eventually(t, "it sleeps", func() error {
 			_, _ = scrape(), m.do(t, "nyc", "pod", "logs", "nap")
@@ -159,8 +158,7 @@ func TestAnIdlePodFallsAsleepDespiteProbesAndScrapes(t *testing.T) {
 	}
 	n.await("Sleeping")
 	assert.ErrorIs(t, scrape(), syscall.ECONNREFUSED)
-	time.Sleep(3 * time.Second)
-	n.requireAsleep()
+	n.requireAsleepFor(3 * time.Second)
 
 	t.Log("it keeps its name and its Service")
 	n.asks++
@@ -201,8 +199,7 @@ func TestASleepingPodMovesWithoutWaking(t *testing.T) {
 	m.do(t, "ams", "node", "uncordon", "ams")
 	m.do(t, "ams", "node", "uncordon", "fra")
 	requireAsleepOn("nyc")
-	time.Sleep(5 * time.Second)
-	n.requireAsleep()
+	n.requireAsleepFor(5 * time.Second)
 	n.requireWhole()
 
 	udp := n.dial("udp", n.pod.Address)
@@ -211,7 +208,7 @@ func TestASleepingPodMovesWithoutWaking(t *testing.T) {
 		from, to := n.await("Running").Node, lab.SiteNames(3)[i%2]
 		n.sleep()
 		at := map[bool]string{true: from, false: to}[strings.HasPrefix(point, "source")]
-		met := m.meet(t, at, point, func() { n.send(udp, ""); time.Sleep(300 * time.Millisecond) })
+		met := m.meet(t, at, point, func() { n.post(udp) })
 		m.do(t, "ams", "migrate", "nap", "--to", to)
 		require.True(t, met())
 		n.receive(udp)
@@ -230,8 +227,7 @@ func TestASleepingPodOutlivesItsAgentAndItsHost(t *testing.T) {
 	n.sleep()
 	require.NoError(t, m.StopAgent(t.Context(), "ams"))
 	n.send(udp, "")
-	time.Sleep(time.Second)
-	require.Empty(t, m.copies(t, n.pod.UID))
+	throughout(t, time.Second, func() { require.Empty(t, m.copies(t, n.pod.UID)) })
 	require.NoError(t, m.StartAgent(t.Context(), "ams"))
 	n.receive(udp)
 
@@ -252,8 +248,7 @@ func TestASleepingPodOutlivesItsAgentAndItsHost(t *testing.T) {
 	m.boot(t, "ams")
 	m.awaitWhole(t)
 	n.await("Sleeping")
-	time.Sleep(2 * time.Second)
-	n.requireAsleep()
+	n.requireAsleepFor(2 * time.Second)
 	n.requireWhole()
 	assert.Equal(t, "2", n.ask("sqlite /data/db"))
 	assert.Zero(t, n.await("Running").Restarts())
@@ -436,8 +431,7 @@ func TestSleepingPodsMoveAsAGroupAndFailOver(t *testing.T) {
 	stale, err := m.Dialer("nyc")(t.Context(), "udp", net.JoinHostPort(a.pod.Address, "7000"))
 	require.NoError(t, err)
 	a.send(newNapperConn(t, stale), "")
-	time.Sleep(2 * time.Second)
-	assert.NotContains(t, m.copies(t, a.pod.UID), "nyc", "its old node has no lease")
+	throughout(t, 2*time.Second, func() { require.NotContains(t, m.copies(t, a.pod.UID), "nyc", "its old node has no lease") })
 	m.healLinks(t)
 	m.awaitGone(t, "nyc", a.pod.UID)
 	assert.Contains(t, a.get().Origin.Lost, "its memory")

@@ -283,6 +283,9 @@ func (l *log) nearest(n *node) *node {
 
 // refusedOr shows what a command came to.
 func show(c state.Command, r state.Result) string {
+	if s, ok := c.(state.ReportSleep); ok { // it has a pointer
+		return fmt.Sprintf("%s of %s at %s in epoch %d: asleep %t %s", c.Kind(), s.UID, s.Node, s.Epoch, s.Sleep != nil, r.Reason)
+	}
 	if r.OK {
 		return fmt.Sprintf("%s %+v", c.Kind(), c)
 	}

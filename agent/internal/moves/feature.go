@@ -16,7 +16,6 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/moves/restart"
 	"github.com/drover-mesh/drover/agent/internal/pipeline"
 	"github.com/drover-mesh/drover/agent/internal/pods"
-	"github.com/drover-mesh/drover/agent/internal/sleep"
 	"github.com/drover-mesh/drover/agent/internal/storage"
 	"github.com/drover-mesh/drover/agent/internal/telemetry"
 	"github.com/drover-mesh/drover/agent/internal/transfer"
@@ -48,16 +47,14 @@ type Kubelet struct {
 // New builds the movers.
 func New(
 	env feature.Env, quota *storage.Quota, kubelet Kubelet, m mesh.Feature, record telemetry.Feature, measured measure.Feature, carry transfer.Feature,
-	keep custody.Feature, ends pipeline.Feature, local pods.Feature, rest sleep.Feature, saved failover.Feature, applied workloads.Feature,
+	keep custody.Feature, ends pipeline.Feature, local pods.Feature, saved failover.Feature, applied workloads.Feature,
 ) (f Feature) {
 	n, running := env.Node, task.NewGroup(env.Tasks.Context())
 	f.Wait = running.Wait
 	f.Live = &migration.Manager{
 		Config: ends.Config, Driver: env.Driver, State: m.Quorum, MemSync: carry.Memory, Owner: keep.Owner, Probes: local.Probes, Source: ends.Source,
 		Standbys: saved.Standbys, Tasks: running, Transport: m.Transport, Kubernetes: kubelet.Steps, Observers: append(record.Observers, measured.Rates),
-	}
-	if !env.Kubernetes {
-		f.Live.Sleeper = rest.Sleeper
+		Sleeper: local.Sleeper,
 	}
 	f.Pages = &memsync.PageServer{
 		Node: n, Driver: env.Driver, State: m.Quorum, FrozenCopies: carry.FrozenCopies, Moves: f.Live, LinkRate: m.Transport.Rate, Log: env.Log,

@@ -21,7 +21,6 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/placement"
 	"github.com/drover-mesh/drover/agent/internal/pods"
 	"github.com/drover-mesh/drover/agent/internal/server/control"
-	"github.com/drover-mesh/drover/agent/internal/sleep"
 	"github.com/drover-mesh/drover/agent/internal/storage"
 	"github.com/drover-mesh/drover/agent/internal/sys/watchdog"
 	"github.com/drover-mesh/drover/agent/internal/telemetry"
@@ -55,7 +54,6 @@ type Features struct {
 	Custody    custody.Feature
 	Pipeline   pipeline.Feature
 	Pods       pods.Feature
-	Sleep      sleep.Feature
 	Failover   failover.Feature
 	Workloads  workloads.Feature
 	Moves      moves.Feature
@@ -67,7 +65,7 @@ type Features struct {
 func (all *Features) Work() feature.Work {
 	return feature.Merge(
 		all.Mesh.Work, all.Telemetry.Work, all.Trust.Work, all.Measure.Work, all.Transfer.Work, all.Network.Work, all.Drills.Work, all.Custody.Work,
-		all.Pipeline.Work, all.Pods.Work, all.Sleep.Work, all.Failover.Work, all.Workloads.Work, all.Moves.Work, all.Kubernetes.Work, all.Placement.Work,
+		all.Pipeline.Work, all.Pods.Work, all.Failover.Work, all.Workloads.Work, all.Moves.Work, all.Kubernetes.Work, all.Placement.Work,
 	)
 }
 
@@ -131,7 +129,7 @@ func newBackend(env feature.Env, stores storage.Stores, recent *support.Log, all
 		History: all.Telemetry.History, Drills: all.Drills.Service, Objects: all.Workloads.Objects, Networks: all.Workloads.Objects,
 
 		Archives:   all.Failover.Archives,
-		Containers: &control.Containers{Runtime: all.Pods.Runtime, Owner: all.Custody.Owner, Proposer: m.Proposer, Reader: m.Reader, Wake: all.Sleep.Sleeper.Wake},
+		Containers: &control.Containers{Runtime: all.Pods.Runtime, Owner: all.Custody.Owner, Proposer: m.Proposer, Reader: m.Reader, Wake: all.Pods.Sleeper.Wake},
 		Images:     &control.Images{Node: n, Images: all.Transfer.Images, Layers: stores.Layers, Quorum: m.Quorum},
 		Volumes:    &control.Volumes{Node: n, Cache: stores.Cache, Proposer: m.Proposer, Quota: stores.Quota, Reader: m.Reader},
 		Enrolment:  &control.Enrolment{Config: env.Config, Quorum: m.Quorum, Reader: m.Reader, Transport: m.Transport},

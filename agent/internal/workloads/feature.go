@@ -13,7 +13,6 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/mesh/offline"
 	"github.com/drover-mesh/drover/agent/internal/pods"
 	"github.com/drover-mesh/drover/agent/internal/pods/probe"
-	"github.com/drover-mesh/drover/agent/internal/sleep"
 	"github.com/drover-mesh/drover/agent/internal/trust"
 	"github.com/drover-mesh/drover/agent/internal/workloads/objects"
 	"github.com/drover-mesh/drover/agent/internal/workloads/podapi"
@@ -29,7 +28,7 @@ type Feature struct {
 
 // New builds the API for pods and objects, and the leader's controllers.
 func New(
-	env feature.Env, m mesh.Feature, keys trust.Feature, measured measure.Feature, keep custody.Feature, local pods.Feature, rest sleep.Feature,
+	env feature.Env, m mesh.Feature, keys trust.Feature, measured measure.Feature, keep custody.Feature, local pods.Feature,
 	saved failover.Feature,
 ) (f Feature) {
 	self := env.Node.Name
@@ -39,7 +38,7 @@ func New(
 	f.Pods = &podapi.Pods{
 		Node: env.Node, Runtime: local.Runtime, Fence: keep.Fence, Owner: keep.Owner, Probes: local.Probes, Proposer: m.Proposer, State: m.LastKnown, Reader: m.Reader,
 		Readiness: m.Readiness, Measurer: measured.Measurer, Recovery: saved.Recovery, Standbys: saved.Standbys, Supervisor: local.Supervisor, Teardown: keep.Teardown,
-		Sleeper: rest.Sleeper,
+		Sleeper: local.Sleeper,
 	}
 	received := new(reports)
 	nodes := Peers{

@@ -9,9 +9,11 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
+func (m *Manager) maySleep(p migrate.Plan) bool { return m.Sleeper != nil && p.Kubernetes == nil }
+
 // withSleep adapts a plan to whether its pod sleeps now, which the mesh may not know yet.
 func (m *Manager) withSleep(p migrate.Plan) migrate.Plan {
-	if m.Sleeper == nil {
+	if !m.maySleep(p) {
 		return p
 	}
 	if p.Pod.Sleep = m.Sleeper.StateOf(p.Pod); p.Pod.Sleep != nil {
@@ -36,7 +38,7 @@ func (m *Manager) again(p migrate.Plan) migrate.Plan {
 func (m *Manager) depart(move *Move) (live *migrate.Plan) {
 	ctx, cancel := context.WithCancelCause(move.requestCtx)
 	defer cancel(nil)
-	if m.Sleeper != nil {
+	if m.maySleep(move.plan) {
 		var err error
 		if move.asleep, err = m.Sleeper.Depart(ctx, move.plan.Pod, cancel); err != nil {
 			move.err = err

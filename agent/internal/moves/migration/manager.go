@@ -14,7 +14,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/mesh/peer"
 	"github.com/drover-mesh/drover/agent/internal/pipeline/source"
-	"github.com/drover-mesh/drover/agent/internal/sleep/sleeper"
+	"github.com/drover-mesh/drover/agent/internal/pods/sleeper"
 	"github.com/drover-mesh/drover/agent/internal/telemetry/observe"
 	"github.com/drover-mesh/drover/agent/internal/transfer/memsync"
 	"github.com/drover-mesh/drover/agent/migrate"
@@ -53,7 +53,7 @@ type Manager struct {
 	Transport *transport.Transport
 	Standbys  *standby.Manager
 	Observers observe.Observers
-	// Sleeper is nil on a Kubernetes node.
+	// Sleeper may be nil.
 	Sleeper *sleeper.Manager
 	// Kubernetes is set on a Kubernetes node.
 	Kubernetes KubernetesMoves

@@ -9,7 +9,7 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/mesh/peer"
-	"github.com/drover-mesh/drover/agent/internal/sleep/sleeper"
+	"github.com/drover-mesh/drover/agent/internal/pods/sleeper"
 	"github.com/drover-mesh/drover/agent/internal/telemetry/observe"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/state"

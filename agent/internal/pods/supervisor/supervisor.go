@@ -53,8 +53,7 @@ type Supervisor struct {
 	Events   *events.Log
 	Changed  *task.Signal // wakes Run
 	Log      *slog.Logger
-	// Sleep is set before the agent starts.
-	Sleep Sleeper
+	Sleep    Sleeper
 	// MemoryLost reports whether a pod's pager has failed.
 	MemoryLost func(ctx context.Context, uid string) bool
 

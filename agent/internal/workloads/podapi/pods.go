@@ -18,8 +18,8 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/mesh/offline"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/pods/probe"
+	"github.com/drover-mesh/drover/agent/internal/pods/sleeper"
 	"github.com/drover-mesh/drover/agent/internal/pods/supervisor"
-	"github.com/drover-mesh/drover/agent/internal/sleep/sleeper"
 	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/state"
 )

@@ -7,7 +7,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
-	"github.com/drover-mesh/drover/agent/internal/sleep/sleeper"
+	"github.com/drover-mesh/drover/agent/internal/pods/sleeper"
 	"github.com/drover-mesh/drover/state"
 )
 
