@@ -39,6 +39,9 @@ func (c *cli) pagerCommand() *cobra.Command {
 			if opts.Containers, err = fill.Await(os.Stdin); err != nil || len(opts.Containers) == 0 {
 				return err
 			}
+			if opts.Dir == "" { // a spare
+				opts.Dir, opts.Containers = opts.Containers[0].Work, opts.Containers[1:]
+			}
 			opts.Args = []string{os.Args[0], "pager", "--dir", opts.Dir}
 			for _, c := range opts.Containers {
 				opts.Args = append(opts.Args, "--container", c.String())

@@ -66,7 +66,7 @@ func New(
 	flushed := new(task.Signal)
 	net.OnFlush(flushed.Notify)
 	f.AtStart.First(f.Sleeper.DropInterrupted)
-	f.WithState.Run(f.Probes.Run, f.Sleeper.Run,
+	f.WithState.Run(f.Probes.Run, f.Sleeper.Run, f.Sleeper.RunSpare,
 		func(ctx context.Context) {
 			repairs := task.Loop{Wake: task.On(flushed.Watch(ctx)), Failed: task.LogOnce(env.Log.Error, "no packet wakes a sleeping pod")}
 			repairs.Run(ctx, func(context.Context) error { return bell.Repair() })

@@ -52,6 +52,7 @@ func Start(ctx context.Context, dir string, containers []Container, command ...s
 // exits when its caller does.
 type Prepared struct {
 	dir    string
+	late   bool // it learns dir from its orders
 	cmd    *exec.Cmd
 	heard  *os.File // its output
 	orders *os.File // receives the list of containers; the process exits if the list is empty
@@ -84,6 +85,9 @@ func Prepare(dir string, command ...string) (_ *Prepared, err error) {
 	return &Prepared{dir: dir, cmd: cmd, heard: heard, orders: orders}, nil
 }
 
+// Assign gives a store to a pager that was prepared without a dir. [Await] then returns that before the containers, as a Work.
+func (w *Prepared) Assign(dir string) { w.dir, w.late = dir, true }
+
 // Close ends the process.
 func (w *Prepared) Close() error { return errors.Join(w.orders.Close(), w.heard.Close()) }
 
@@ -99,6 +103,9 @@ func (w *Prepared) Start(ctx context.Context, containers []Container) (*Pager, e
 func (w *Prepared) start(ctx context.Context, containers []Container) error {
 	defer w.heard.Close()
 	var orders strings.Builder
+	if w.late {
+		orders.WriteString(Container{Name: "store", Work: w.dir}.String() + "\n")
+	}
 	for _, c := range containers {
 		orders.WriteString(c.String() + "\n")
 	}

@@ -63,9 +63,10 @@ func (s Store) Verify(ctx context.Context, uid string, r Record) error {
 	return s.markVerified(uid)
 }
 
-// Evict frees the page cache of a pod's data, which must have been synced.
+// Evict frees the page cache of a pod's data, which must have been synced. It spares the many small images that a wake reads first.
 func (s Store) Evict(uid string) error {
-	return s.eachFile(uid, func(_ string, f *os.File) error { return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) })
+	const spared = 64 << 10
+	return s.eachFile(uid, func(_ string, f *os.File) error { return unix.Fadvise(int(f.Fd()), spared, 0, unix.FADV_DONTNEED) })
 }
 
 // eachFile refuses links and devices, through which another node could make this one write elsewhere.

@@ -22,6 +22,7 @@ import (
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/pager/store"
 	"github.com/drover-mesh/drover/agent/route"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -205,6 +206,7 @@ func (m *Manager) stage(ctx context.Context, plan migrate.Plan) error {
 		if err := store.Link(pagers.Dir(uid), m.Store.Pages(uid)); err != nil {
 			return err
 		}
+		pagers.UseSpare(uid)
 	}
 	waiting, _ := m.Store.Packets(uid) // a power loss may have cut the file short
 	cutover, err := m.Router.Cutover(uid, "")
@@ -265,4 +267,19 @@ func (m *Manager) watchAwake(e *entry) error {
 		return m.watch(e, false)
 	}
 	return nil
+}
+
+// RunSpare keeps a pager ready while a pod sleeps, until ctx ends.
+func (m *Manager) RunSpare(ctx context.Context) {
+	defer m.Target.Pagers.KeepSpare(false) //nolint:errcheck // it also ends with the agent
+	loop := task.Loop{Wake: task.On(m.Changed.Watch(ctx)), Failed: task.LogOnce(m.Log.Warn, "could not start a pager early; wakes take longer")}
+	loop.Run(ctx, func(context.Context) error {
+		var wanted bool
+		m.with(func() {
+			for _, e := range m.pods {
+				wanted = wanted || e.asleep != nil && !e.claims
+			}
+		})
+		return m.Target.Pagers.KeepSpare(wanted)
+	})
 }

@@ -34,6 +34,7 @@ type Pagers struct {
 
 	mu       sync.Mutex                // held while a store is removed
 	prepared map[string]*fill.Prepared // by UID; guarded by mu
+	spare    *fill.Prepared            // guarded by mu; may be nil
 
 	fetch    fetchConfig
 	fetchMu  sync.Mutex
