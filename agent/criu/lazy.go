@@ -45,7 +45,11 @@ const (
 // supportedOptions returns a test for whether that CRIU has an option. CRIU refuses a request with an unknown one.
 func supportedOptions(ctx context.Context, program string) func(option string) bool {
 	out, _ := probe(ctx, programOrDefault(program), "--help")
-	return func(option string) bool { return strings.Contains(out, "--"+option) }
+	return Features{help: out}.hasOption
+}
+
+func (f Features) hasOption(option string) bool {
+	return strings.Contains(f.help, "--"+option)
 }
 
 // leaveOut makes CRIU omit from the images what a restore can get in other ways.

@@ -46,6 +46,7 @@ type RestoreOptions struct {
 	Lazy       bool              // the images lack memory; a pager on lazy-pages.socket in Work supplies it, starting before Restored returns
 	Shared     string            // directory of the omitted shared memory: a memfd for each, named by its source inode in hexadecimal; may be empty
 	KeepCgroup bool              `json:"-"` // the monitor is runc itself, and [Ready.Cancel] must not let it remove the cgroup
+	Features   Features          `json:"-"` // of the CRIU that runc starts; if zero, the restore asks it, which takes 7 ms
 	LeaveIPC   bool              // another restore into the same IPC namespace restores the System V objects
 	// Confine returns the AppArmor label that a thread gets, or "" for that of CRIU. An error stops the restore before it has
 	// created a process. If it is nil, all labels are dropped.

@@ -249,7 +249,7 @@ func (rs *Restorer) containerOptions(ctx context.Context, p migrate.Plan, workDi
 		o.Command = slices.Concat(small, c.Command)
 	}
 	f, err := rs.Node.Features(ctx)
-	if f.SharedMemory {
+	if o.Features = f; f.SharedMemory {
 		o.Shared = filepath.Join(workDirs[c.Name], paging.SharedDir)
 	}
 	return o, err
