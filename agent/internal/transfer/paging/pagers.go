@@ -159,6 +159,18 @@ func (p *Pagers) Begin(ctx context.Context, uid string) error {
 
 // Drain waits until a running pod has all its memory, and then removes its store.
 func (p *Pagers) Drain(ctx context.Context, uid string) error {
+	err := p.drain(ctx, uid)
+	if err != nil {
+		p.fetchMu.Lock() // see clear
+		defer p.fetchMu.Unlock()
+		if _, gone := os.Stat(p.Dir(uid)); errors.Is(gone, os.ErrNotExist) { // another caller has seen the end first
+			return nil
+		}
+	}
+	return err
+}
+
+func (p *Pagers) drain(ctx context.Context, uid string) error {
 	pg, err := p.Find(ctx, uid)
 	if err != nil {
 		return err
