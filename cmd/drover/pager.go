@@ -1,7 +1,9 @@
 package main
 
 import (
+	"bufio"
 	"os"
+	"runtime/debug"
 
 	"github.com/spf13/cobra"
 
@@ -35,11 +37,16 @@ func (c *cli) pagerCommand() *cobra.Command {
 			if !wait {
 				return fill.Run(opts)
 			}
+			orders := bufio.NewReader(os.Stdin)
+			if opts.Dir == "" { // a spare may wait for days, so it locks no memory yet
+				debug.FreeOSMemory()
+				_, _ = orders.Peek(1) // Await reports an error
+			}
 			var err error
-			if opts.Containers, err = fill.Await(os.Stdin); err != nil || len(opts.Containers) == 0 {
+			if opts.Containers, err = fill.Await(orders); err != nil || len(opts.Containers) == 0 {
 				return err
 			}
-			if opts.Dir == "" { // a spare
+			if opts.Dir == "" {
 				opts.Dir, opts.Containers = opts.Containers[0].Work, opts.Containers[1:]
 			}
 			opts.Args = []string{os.Args[0], "pager", "--dir", opts.Dir}
