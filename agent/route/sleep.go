@@ -32,7 +32,7 @@ func (r *Router) Unfinished(uid string, ignored []uint16) (what string, err erro
 				what = fmt.Sprintf("a connection with %v is being opened", c.Peer)
 			case binary.NativeEndian.Uint32(msg[diagMsgUnacked:]) > 0:
 				what = fmt.Sprintf("%v has not acknowledged all that the pod has sent", c.Peer)
-			case binary.NativeEndian.Uint32(msg[diagMsgInode:]) == 0:
+			case binary.NativeEndian.Uint32(msg[diagMsgInode:]) == 0 && state != tcpFinWait2: // that only waits for the peer's close
 				what = fmt.Sprintf("a connection with %v is being accepted or closed", c.Peer)
 			}
 		})
