@@ -58,7 +58,7 @@ func runAll(m *testing.M) (code int, err error) {
 	labs := append([]string{
 		demoName, tourName, joinName, backupName, rotateName, tunnelName, egressName, strictName, rolesName, routedName, bgpName, tracedName, faultsName,
 		benchName, alarmName, lossyName, followName, shotName, shortName, longName, initName, rebootName, emptyName, powerName, absentName, localName,
-		leftName, readerName, updateName, offlineName, aloneName, quotaName, standbyName, sqliteName, exampleName, archiveName, httpsName,
+		leftName, readerName, updateName, offlineName, aloneName, quotaName, standbyName, sqliteName, exampleName, archiveName, fullName, httpsName,
 		natPairsName, natTroubleName, natShownName, natBootName, natRefusedName, natJoinName, natFirstName, natRestoreName, natShareName, natLaterName,
 		natOwnName, natDrillName, natNarrowName, natSilentName, farName, farStrictName, earlyLostName, lostTargetName, slowDiskName, firewalldName, vpnName,
 		cronName, secondDayName, formsName, portsName,
@@ -143,6 +143,7 @@ var (
 	standbyName = testlab.Name("standby")
 	sqliteName  = testlab.Name("sqlite")
 	archiveName = testlab.Name("tar")
+	fullName    = testlab.Name("full")
 	httpsName   = testlab.Name("https")
 	rebootName  = testlab.Name("reboot")
 

@@ -301,6 +301,16 @@ func TestAFailedWakeIsReportedAndStartsNothing(t *testing.T) {
 	n.receive(udp)
 	n.requireWhole()
 
+	t.Log("a failed wake leaves the memory as it was")
+	n.sleep()
+	m.wrapCRIU(t, "ams", `case "$*" in *swrk*) exit 1;; esac`)
+	_, stderr, _ = m.drover(t, m.adminSite("ams"), "pod", "wake", "nap")
+	require.Contains(t, stderr, "the agent keeps trying")
+	eventually(t, "it moves", func() error { _, err := m.migrate(t.Context(), t, "ams", "nap", "fra"); return err })
+	m.unwrapCRIU(t, "ams")
+	n.requireWhole()
+	m.do(t, "ams", "migrate", "nap", "--to", "ams")
+
 	t.Log("memory that a reboot has damaged")
 	n.sleep()
 	m.inSite(t, "ams", "printf damage | dd of=/var/lib/drover/sleep/"+p.UID+"/data/pages/pages bs=1 seek=1000000 conv=notrunc,fsync")
@@ -325,6 +335,16 @@ func TestAFullDiskLeavesAPodAwake(t *testing.T) {
 	m.refused(t, "it stays awake", m.adminSite("ams"), "pod", "sleep", "nap")
 	n.requireWhole()
 	assert.Empty(t, m.inSite(t, "ams", "ls /var/lib/drover/sleep"))
+}
+
+func TestASleepingPodWakesOnAFullDisk(t *testing.T) {
+	m := ownLab(t, lab.Options{Name: fullName, Sites: 2, Hosts: map[string]lab.Host{"ams": {Disk: 512 << 20}}})
+	n := m.napper(t, "ams", napperPod("nap", "", "", ""))
+	n.sleep()
+	m.inSite(t, "ams", "cd /var/lib/drover; timeout 10 sh -c 'until [ -e sleep.ballast ]; do sleep 0.1; done' && ! cat /dev/zero >full && sync -f . && ! cat /dev/zero >>full")
+	n.requireWhole()
+	m.refused(t, "it stays awake", "ams", "pod", "sleep", "nap")
+	n.requireWhole()
 }
 
 func TestAPodWakesWhereThereIsMemory(t *testing.T) {
@@ -400,6 +420,16 @@ func TestOtherFeaturesKnowSleepingPods(t *testing.T) {
 	m.do(t, "ams", "pod", "stop", "nap")
 	assert.Contains(t, m.do(t, "ams", "pod", "logs", "nap"), "goodbye after 1")
 	m.do(t, "ams", "pod", "start", "nap")
+
+	t.Log("so does a restart under a disruption budget")
+	m.applyAll(t, napperPod("twin", "", "", ""),
+		`{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: naps}, spec: {minAvailable: 1, selector: {matchExpressions: [{key: app, operator: Exists}]}}}`)
+	m.awaitSettled(t, "twin")
+	n = m.meetNapper(t, m.awaitSettled(t, "nap"))
+	n.sleep()
+	m.do(t, "ams", "migrate", "nap", "--to", "fra", "--restart")
+	m.awaitOutput(t, admin, fmt.Sprint(n.run, " ", n.asks), "pod", "exec", "nap", "--", "python3", "-c", "print(open('/data/saved').read())")
+	m.do(t, "ams", "delete", "pdb/naps", "pod/twin")
 
 	t.Log("harms, standbys and host paths")
 	n = m.napper(t, "ams", napperPod("db", "", "", ""))

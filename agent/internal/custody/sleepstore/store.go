@@ -5,6 +5,7 @@
 //	asleep.json  its [Record]. The pod sleeps exactly while this file exists
 //	waking.json  the same file, from before the pod may run until its wake is complete
 //	data/        CRIU's images, the page store, tracked connections and the packets that wait
+//	work/        the copy of the images that a wake edits
 //
 // Without either file the data is unfinished or used, and is only ever removed.
 package sleepstore

@@ -62,7 +62,10 @@ func (m *Manager) fallAsleep(ctx context.Context, e *entry, p state.Pod, why str
 	r, err := m.save(dumping, what, e, p)
 	if err == nil {
 		m.Reach(ctx, "sleep.dumped")
-		err = cmp.Or(dumping.Err(), m.Store.Commit(p.UID, r))
+		err = dumping.Err()
+	}
+	if err == nil {
+		err = m.Store.Commit(p.UID, r)
 	}
 	ctx = context.WithoutCancel(ctx)
 	if err != nil {

@@ -101,7 +101,8 @@ func (m *Manager) adopt(ctx context.Context, e *entry, p state.Pod) error {
 	if err != nil { // awake it needs none of this
 		m.with(func() { e.disturb("a failure to watch its packets: " + err.Error()) })
 	}
-	return m.Store.Evict(p.UID)
+	_ = m.Store.Evict(p.UID) // the kernel evicts it when it needs the memory
+	return nil
 }
 
 // vacate removes whatever is left of a sleeping pod's processes. It is idempotent.
@@ -130,7 +131,11 @@ func (m *Manager) sift(e *entry, p state.Pod) error {
 }
 
 func (m *Manager) setAsleep(e *entry, s *sleeping) {
-	m.with(func() { s, e.asleep, e.recheck = e.asleep, s, false })
+	m.with(func() {
+		if s, e.asleep, e.recheck = e.asleep, s, false; s == nil { // any failure so far was one of adopt
+			e.failure, e.failures = event{}, 0
+		}
+	})
 	if s != nil {
 		m.Target.Tasks.Go(func(context.Context) { _ = s.standIn.Close() }) // it has no unsent data
 	}

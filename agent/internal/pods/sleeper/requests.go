@@ -102,13 +102,14 @@ func (m *Manager) WakeToStop(ctx context.Context, p state.Pod) error {
 	if lack := m.claimRoom(e, p, false); lack == "" {
 		_ = m.wake(ctx, e, p) // it has reported a failure
 	} else if !p.Deleting || len(p.Needs.Volumes) > 0 {
-		return api.Errorf(api.FailedPrecondition, "stopping pod "+p.Name, "it must wake to shut down, and can't: %s", lack).
-			WithCure("free some memory, or end it unwarned: drover pod stop " + p.Name + " --time 0s")
+		why, cure := "it must wake to shut down, and can't: "+lack, "free some memory, or end it unwarned: drover pod stop "+p.Name+" --time 0s"
+		m.Events.Emit(events.Event{Type: events.Warning, Reason: "WakeBlocked", Pod: p.Name, Series: "wake", Message: why + "; " + cure})
+		return api.Errorf(api.FailedPrecondition, "stopping pod "+p.Name, "%s", why).WithCure(cure)
 	}
 	return nil
 }
 
-// Discard gives up the memory of a locked pod that is stopped.
+// Discard gives up the memory of a locked pod that is stopped, or being removed.
 func (m *Manager) Discard(ctx context.Context, p state.Pod) error {
 	if !m.Store.Has(p.UID) {
 		return nil

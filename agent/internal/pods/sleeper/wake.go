@@ -57,7 +57,10 @@ func (m *Manager) tendAsleep(ctx context.Context, e *entry) (again time.Duration
 		return again, nil
 	}
 	done, err := m.locked(p, func(p state.Pod) error {
-		if p.Stopped {
+		if p.Stopped { // by somebody else, so the supervisor ends it once it runs
+			if again = time.Second; m.WakeToStop(ctx, p) != nil {
+				return nil
+			}
 			return m.Discard(ctx, p)
 		}
 		var wanted bool
@@ -91,10 +94,8 @@ func (m *Manager) recover(ctx context.Context, e *entry, p state.Pod) error {
 	if adopted {
 		return nil
 	}
-	if err = m.adopt(ctx, e, p); err != nil && m.Store.Has(p.UID) {
-		if _, unreadable := m.Store.Record(p.UID); unreadable != nil {
-			m.fail(e, p, unreadable)
-		}
+	if err = m.adopt(ctx, e, p); err != nil && ctx.Err() == nil {
+		m.fail(e, p, err)
 	}
 	return err
 }
@@ -199,7 +200,12 @@ func (m *Manager) verify(ctx context.Context, p state.Pod, r sleepstore.Record) 
 func (m *Manager) stage(ctx context.Context, plan migrate.Plan) error {
 	uid, pagers := plan.Pod.UID, m.Target.Pagers
 	images := filepath.Join(m.Node.MoveDir(plan.ID), "images")
-	if err := errors.Join(disk.EmptyDirs(images), restore.LinkImages(m.Store.Images(uid), images), pagers.End(ctx, uid)); err != nil {
+	m.Store.DropBallast()
+	lent, err := m.Store.Lend(uid)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(disk.EmptyDirs(images), restore.LinkImages(lent, images), pagers.End(ctx, uid)); err != nil {
 		return err
 	}
 	if plan.Mode != migrate.StopCopy {
@@ -228,6 +234,7 @@ func (m *Manager) undoWake(ctx context.Context, e *entry, p state.Pod) error {
 	}
 	if err := m.Target.Cancel(ctx, plan); errors.Is(err, migrate.ErrRan) {
 		if cutover == nil { // it has lost memory since, and was stopped
+			defer m.setAwake(e)
 			return m.Store.Spend(p.UID)
 		}
 		return errors.Join(cutover.OpenEgress(), m.finishWake(ctx, e, p, 0))
@@ -269,10 +276,10 @@ func (m *Manager) watchAwake(e *entry) error {
 	return nil
 }
 
-// RunSpare keeps a pager ready while a pod sleeps, until ctx ends.
+// RunSpare keeps a pager and some disk space ready while a pod sleeps, until ctx ends.
 func (m *Manager) RunSpare(ctx context.Context) {
 	defer m.Target.Pagers.KeepSpare(false) //nolint:errcheck // it also ends with the agent
-	loop := task.Loop{Wake: task.On(m.Changed.Watch(ctx)), Failed: task.LogOnce(m.Log.Warn, "could not start a pager early; wakes take longer")}
+	loop := task.Loop{Wake: task.On(m.Changed.Watch(ctx)), Failed: task.LogOnce(m.Log.Warn, "could not prepare for the next wake")}
 	loop.Run(ctx, func(context.Context) error {
 		var wanted bool
 		m.with(func() {
@@ -280,6 +287,6 @@ func (m *Manager) RunSpare(ctx context.Context) {
 				wanted = wanted || e.asleep != nil && !e.claims
 			}
 		})
-		return m.Target.Pagers.KeepSpare(wanted)
+		return errors.Join(m.Target.Pagers.KeepSpare(wanted), m.Store.KeepBallast())
 	})
 }

@@ -25,6 +25,8 @@ func (su *Supervisor) Stop(ctx context.Context, p state.Pod, grace time.Duration
 		if err := su.Sleep.WakeToStop(ctx, p); err != nil {
 			return err
 		}
+	} else if p.Deleting && su.Sleep.Has(p.UID) { // its removal waits for the memory to wake it
+		return su.Sleep.Discard(ctx, p)
 	}
 	if err := su.Proposer.Commit(ctx, what, state.StopPod{Name: p.Name, UID: p.UID, Stopped: true}); err != nil {
 		return err

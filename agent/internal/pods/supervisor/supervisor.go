@@ -198,6 +198,9 @@ func (su *Supervisor) stopAndDelete(ctx context.Context, p state.Pod) error {
 	if err := su.Sleep.WakeToStop(ctx, p); err != nil {
 		return err
 	}
+	if err := su.Sleep.Discard(ctx, p); err != nil {
+		return err
+	}
 	su.releaseOutput(p)
 	if err := su.Runtime.Stop(ctx, p.UID, -1); err != nil && !errors.Is(err, pod.ErrNotFound) {
 		return err

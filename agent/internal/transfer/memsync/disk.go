@@ -14,6 +14,7 @@ import (
 // Stored writes the memory of a local pod to a page store. It is a [Log] of one generation, without Begin and End.
 type Stored struct {
 	Log
+	dir      string
 	store    *store.Store
 	pages    *io.PipeWriter
 	received chan error
@@ -25,10 +26,11 @@ func (s *Syncer) Store(ctx context.Context, plan migrate.Plan, dir string, limit
 	if err != nil {
 		return nil, err
 	}
-	m := &Stored{Log: Log{Containers: Containers(c)}, received: make(chan error, 1)}
+	m := &Stored{Log: Log{Containers: Containers(c)}, dir: dir, received: make(chan error, 1)}
 	if m.store, err = store.Create(dir, limit); err != nil {
 		return nil, err
 	}
+	m.store.Unshared() // the restore makes that from the store
 	r, w := io.Pipe()
 	m.pages = w
 	go func() {
@@ -48,7 +50,14 @@ func (m *Stored) Seal() error {
 	if err := cmp.Or(m.pages.Close(), <-m.received); err != nil {
 		return err
 	}
-	return m.store.Seal(batch.Sum{Entries: m.Sum.Entries, Hi: m.Sum.Digest[0], Lo: m.Sum.Digest[1]})
+	if err := m.store.Seal(batch.Sum{Entries: m.Sum.Entries, Hi: m.Sum.Digest[0], Lo: m.Sum.Digest[1]}); err != nil {
+		return err
+	}
+	sealed, err := store.Open(m.dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(sealed.Punch(), sealed.Close()) // as a pager does first, which then changes nothing until the pod runs
 }
 
 // Close stops tracking the pod's memory.

@@ -81,3 +81,22 @@ func TestCanceledPagerIsNotReported(t *testing.T) {
 	}()
 	p.await(t.Context(), "u-1", onLost)
 }
+
+func TestDrainSucceedsIfAnotherCallerHasRemovedTheStore(t *testing.T) {
+	dir, err := os.MkdirTemp("", "pagers")
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	p := &Pagers{root: dir}
+	require.NoError(t, os.MkdirAll(p.Dir("u-1"), 0o700))
+	l, err := net.ListenUnix("unixpacket", &net.UnixAddr{Net: "unixpacket", Name: filepath.Join(p.Dir("u-1"), "pager.sock")})
+	require.NoError(t, err)
+	go func() { // a fake pager: reports that it is busy, and is gone with its store before the next request
+		if conn, err := l.Accept(); err == nil {
+			_, _ = conn.Read(make([]byte, 1000))
+			_ = errors.Join(l.Close(), os.RemoveAll(p.Dir("u-1")))
+			_, _ = conn.Write([]byte("{}"))
+			_ = conn.Close()
+		}
+	}()
+	require.NoError(t, p.Drain(t.Context(), "u-1"))
+}

@@ -1,6 +1,7 @@
 """A server that does nothing unless it is asked. Each answer begins with a random ID of this run and the number of requests so far."""
 
 import hashlib
+import mmap
 import os
 import signal
 import socket
@@ -12,6 +13,8 @@ import time
 RUN = os.urandom(4).hex()
 BALLAST = os.urandom(16 << 20)
 DIGEST = hashlib.sha256(BALLAST).digest()
+SHARED = mmap.mmap(-1, 1 << 20)
+SHARED[:] = BALLAST[: len(SHARED)]
 count = 0
 kept: dict[str, socket.socket | sqlite3.Connection] = {}
 
@@ -33,7 +36,7 @@ def obey(words: list[str]) -> str:
     match words:
         case ["memory"]:
             with open("/dev/shm/run") as f:
-                return str(hashlib.sha256(BALLAST).digest() == DIGEST and f.read() == RUN)
+                return str(hashlib.sha256(BALLAST).digest() == DIGEST and SHARED[:] == BALLAST[: len(SHARED)] and f.read() == RUN)
         case ["clocks"]:
             return f"{time.monotonic():.3f} {time.time():.3f}"
         case ["spin", seconds]:
