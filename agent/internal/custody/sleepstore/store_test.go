@@ -110,7 +110,7 @@ func FuzzReadRecord(f *testing.F) {
 		require.NoError(t, os.WriteFile(path, text, 0o600))
 		if r, err := ReadRecord(path); err == nil {
 			require.Equal(t, version, r.Version)
-			_, harmed := r.Harm(nil, nil)
+			_, harmed := r.Harm(nil, "")
 			require.Equal(t, len(r.Facts.Harms) > 0, harmed)
 		}
 	})
