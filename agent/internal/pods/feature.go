@@ -44,13 +44,14 @@ func New(
 	f.Probes = &probe.Manager{
 		Node: env.Node.Name, Runtime: runtime, State: m.LastKnown, Owner: keep.Owner, Router: net.Router, Changed: f.Changed, Events: env.Events, Log: env.Log,
 	}
-	bell := &doorbell.Bell{Tasks: env.Tasks}
+	bell := &doorbell.Bell{
+		Ring: func(uid string, p doorbell.Packet, sent bool) { f.Sleeper.Ring(uid, p, sent) }, Missed: func() { f.Sleeper.Missed() }, Tasks: env.Tasks,
+	}
 	f.Sleeper = &sleeper.Manager{
 		Node: env.Node, Driver: driver, State: m.LastKnown, Proposer: m.Proposer, Readiness: m.Readiness, Owner: keep.Owner, Arriving: ends.Arrivals.Held,
 		Fence: keep.Fence, Store: keep.Sleepers, Quota: quota, Bell: bell, Router: net.Router, Source: ends.Source, Target: ends.Target, Probes: f.Probes,
 		Changed: f.Changed, Reach: ends.Config.Reach, Counter: record.Counters.Sleep, Events: env.Events, Log: env.LogFor("sleep"),
 	}
-	bell.Ring, bell.Missed = f.Sleeper.Ring, f.Sleeper.Missed
 	f.Supervisor = &supervisor.Supervisor{
 		Node: env.Node, Driver: driver, Runtime: runtime, State: m.LastKnown, Fence: keep.Fence, Images: carry.Images, Owner: keep.Owner, Proposer: m.Proposer,
 		Router: net.Router, Secrets: keys.Secrets, Stored: m.Records, Teardown: keep.Teardown, MemoryLost: carry.Pagers.Lost,
