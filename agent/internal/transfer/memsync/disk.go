@@ -63,6 +63,6 @@ func (m *Stored) Seal() error {
 // Close stops tracking the pod's memory.
 func (m *Stored) Close() error {
 	_ = m.pages.Close() // never fails
-	_ = <-m.received    // Seal has reported it
+	<-m.received        //nolint:errcheck // Seal has reported it
 	return errors.Join(m.Log.Close(), m.store.Close())
 }
