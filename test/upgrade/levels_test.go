@@ -234,3 +234,19 @@ func TestRaftFilesOfLevel13Open(t *testing.T) {
 	assert.JSONEq(t, string(read(t, "testdata/"+level13, "state.json")), snapshot.String(), "a field is lost")
 	assert.Subset(t, roundTripCommands(t, "testdata/"+level13), []state.Kind{state.KindChangeObjects, state.KindImportVolume})
 }
+
+func TestRaftFilesOfLevel14Open(t *testing.T) {
+	const level14 = "bba3e538"
+	found, err := quorum.Inspect(fixture.Unpack(t, level14, "raft"), slog.New(slog.DiscardHandler))
+	require.NoError(t, err)
+	assert.Len(t, found.View.NeedingRoom(), 2)
+	for _, from := range []string{"snapshot", "log"} {
+		moved, _ := found.View.Pod(from + "-moved")
+		require.NotNil(t, moved.Sleep)
+		assert.True(t, moved.Sleep.HasRoom && moved.Sleep.Since.Unix() == 1_800_000_000)
+	}
+	var snapshot bytes.Buffer
+	require.NoError(t, found.View.Snapshot(&snapshot))
+	assert.JSONEq(t, string(read(t, "testdata/"+level14, "state.json")), snapshot.String(), "a field is lost")
+	assert.Contains(t, roundTripCommands(t, "testdata/"+level14), state.KindReportSleep)
+}
