@@ -173,7 +173,7 @@ func eventFromProto(e *droverv1.MigrationEvent) Event {
 func reportToProto(r Report) *droverv1.MigrationReport {
 	return &droverv1.MigrationReport{
 		Id: r.ID, Pod: r.Pod, From: r.From, To: r.To, Mode: r.Mode, DowntimeMs: r.DowntimeMS, TotalMs: r.TotalMS,
-		BytesSent: r.BytesSent, FrozenBytes: r.FrozenBytes, Handover: r.Handover,
+		BytesSent: r.BytesSent, FrozenBytes: r.FrozenBytes, Handover: r.Handover, Asleep: r.Asleep,
 		Steps:  each(r.Steps, func(s Step) *droverv1.MigrationStep { return &droverv1.MigrationStep{Name: s.Name, Ms: s.MS} }),
 		Rounds: int32(r.Rounds), ThrottledMs: r.ThrottledMS, LowestCpuPct: r.LowestCPUPct, MemoryBytes: r.MemoryBytes, SavedBytes: r.SavedBytes,
 		FilesBytes: r.FilesBytes, FilesFrozenBytes: r.FilesFrozenBytes, FilesFrozenMs: r.FilesFrozenMS,
@@ -184,7 +184,7 @@ func reportToProto(r Report) *droverv1.MigrationReport {
 func reportFromProto(r *droverv1.MigrationReport) Report {
 	return Report{
 		ID: r.GetId(), Pod: r.GetPod(), From: r.GetFrom(), To: r.GetTo(), Mode: r.GetMode(), DowntimeMS: r.GetDowntimeMs(),
-		TotalMS: r.GetTotalMs(), BytesSent: r.GetBytesSent(), FrozenBytes: r.GetFrozenBytes(), Handover: r.GetHandover(),
+		TotalMS: r.GetTotalMs(), BytesSent: r.GetBytesSent(), FrozenBytes: r.GetFrozenBytes(), Handover: r.GetHandover(), Asleep: r.GetAsleep(),
 		Steps:  each(r.GetSteps(), func(s *droverv1.MigrationStep) Step { return Step{Name: s.GetName(), MS: s.GetMs()} }),
 		Rounds: int(r.GetRounds()), ThrottledMS: r.GetThrottledMs(), LowestCPUPct: r.GetLowestCpuPct(), MemoryBytes: r.GetMemoryBytes(),
 		SavedBytes: r.GetSavedBytes(), FilesBytes: r.GetFilesBytes(), FilesFrozenBytes: r.GetFilesFrozenBytes(), FilesFrozenMS: r.GetFilesFrozenMs(),

@@ -221,6 +221,7 @@ type Report struct {
 	From        string  `json:"from"`
 	To          string  `json:"to"`
 	Mode        string  `json:"mode"`
+	Asleep      bool    `json:"asleep,omitempty"` // it has moved without waking; DowntimeMS is how long no packet could have woken it
 	DowntimeMS  float64 `json:"downtime_ms"`
 	TotalMS     float64 `json:"total_ms"`
 	BytesSent   int64   `json:"bytes_sent"`

@@ -43,6 +43,9 @@ func (p Preflight) forecastMemory(look converge.Look) converge.Outlook {
 	switch {
 	case p.Plan.Mode == StopCopy:
 		once.Left, once.Then.Why = once.Took, "it is frozen until all of its memory has arrived"
+		if p.Plan.Pod.Sleep != nil {
+			once.Then.Why = "its memory travels like a file"
+		}
 		return once
 	case p.Plan.Mode == PostCopy:
 		first := min(memory, int64(look.Shared)*pageSize+imaged)

@@ -162,6 +162,7 @@ func TestMistakesHaveFileLineAndField(t *testing.T) {
 		{strings.Replace(workload("Deployment", ""), "a: b", "a: c", 1), "f1:5: spec.selector: does not match"},
 		{strings.Replace(workload("Deployment", ""), ", image: a", "", 1), "f1:6: spec.template.spec.containers[0].image: required"},
 		{object("batch/v1", "Job", "spec:\n  "+template), "must be OnFailure or Never"},
+		{object("batch/v1", "Job", "spec: {template: {metadata: {annotations: {drover.dev/sleep-after: 5m}}, spec: {restartPolicy: Never, containers: [{name: a, image: a}]}}}"), "not for a Job"},
 		{object("v1", "Service", "spec: {ports: [{port: 1}, {port: 2}]}"), "needs its own name"},
 		{object("v1", "Service", "spec: {ports: [{name: a, port: 1}, {name: b, port: 1, protocol: TCP}]}"), "same number and protocol"},
 		{object("v1", "Service", "spec: {ports: [{port: 1, protocol: SCTP}]}"), "spec.ports[0].protocol"},

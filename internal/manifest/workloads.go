@@ -167,6 +167,9 @@ func (v *validator) job(j *batchv1.Job) {
 	if policy := spec.Template.Spec.RestartPolicy; policy == "" || policy == corev1.RestartPolicyAlways {
 		v.failf("spec.template.spec.restartPolicy", "must be OnFailure or Never in a Job")
 	}
+	if _, set := spec.Template.Annotations["drover.dev/sleep-after"]; set {
+		v.failf("spec.template.metadata.annotations", "drover.dev/sleep-after is not for a Job: no timer wakes a pod, so it would never finish")
+	}
 	within(v, "spec.parallelism", spec.Parallelism, MaxReplicas)
 	within(v, "spec.completions", spec.Completions, MaxReplicas)
 	within(v, "spec.backoffLimit", spec.BackoffLimit, MaxReplicas)

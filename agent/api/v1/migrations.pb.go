@@ -1031,7 +1031,9 @@ type MigrationReport struct {
 	// What is not kept, and most programs don't miss.
 	Notes []string `protobuf:"bytes,21,rep,name=notes,proto3" json:"notes,omitempty"`
 	// early or committed; empty if the pod did not move live.
-	Handover      string `protobuf:"bytes,22,opt,name=handover,proto3" json:"handover,omitempty"`
+	Handover string `protobuf:"bytes,22,opt,name=handover,proto3" json:"handover,omitempty"`
+	// The pod has moved without waking. Its downtime is how long no packet could have woken it.
+	Asleep        bool `protobuf:"varint,23,opt,name=asleep,proto3" json:"asleep,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1218,6 +1220,13 @@ func (x *MigrationReport) GetHandover() string {
 		return x.Handover
 	}
 	return ""
+}
+
+func (x *MigrationReport) GetAsleep() bool {
+	if x != nil {
+		return x.Asleep
+	}
+	return false
 }
 
 type CancelRequest struct {
@@ -1716,7 +1725,7 @@ const file_migrations_proto_rawDesc = "" +
 	"\x03why\x18\t \x01(\tR\x03why\"3\n" +
 	"\rMigrationStep\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02ms\x18\x02 \x01(\x01R\x02ms\"\xb4\x05\n" +
+	"\x02ms\x18\x02 \x01(\x01R\x02ms\"\xcc\x05\n" +
 	"\x0fMigrationReport\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03pod\x18\x02 \x01(\tR\x03pod\x12\x12\n" +
@@ -1744,7 +1753,8 @@ const file_migrations_proto_rawDesc = "" +
 	"\bwarnings\x18\x13 \x03(\tR\bwarnings\x12/\n" +
 	"\x13closing_connections\x18\x14 \x01(\rR\x12closingConnections\x12\x14\n" +
 	"\x05notes\x18\x15 \x03(\tR\x05notes\x12\x1a\n" +
-	"\bhandover\x18\x16 \x01(\tR\bhandover\"#\n" +
+	"\bhandover\x18\x16 \x01(\tR\bhandover\x12\x16\n" +
+	"\x06asleep\x18\x17 \x01(\bR\x06asleep\"#\n" +
 	"\rCancelRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"D\n" +
 	"\x0eCancelResponse\x122\n" +

@@ -88,6 +88,9 @@ func Summary(r api.Report) string {
 	if r.Mode == api.ModeCold {
 		return fmt.Sprintf("%s is on %s, and still does not run; %s sent in %s.", r.Pod, r.To, units.Size(r.BytesSent), Duration(r.TotalMS))
 	}
+	if r.Asleep {
+		return fmt.Sprintf("%s has moved to %s in its sleep; %s sent in %s.", r.Pod, r.To, units.Size(r.BytesSent), Duration(r.TotalMS))
+	}
 	line := fmt.Sprintf("%s runs on %s. Downtime %s; %s sent in %s.",
 		r.Pod, r.To, Milliseconds(r.DowntimeMS), units.Size(r.BytesSent), Duration(r.TotalMS))
 	if r.ClosingConnections > 0 {

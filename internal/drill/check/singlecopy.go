@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/internal/drill/report"
 	"github.com/drover-mesh/drover/internal/task"
 )
@@ -53,7 +54,7 @@ func (c *singleCopy) Start(ctx context.Context, fail func(error)) error {
 	defer cancel()
 	err := task.Poll(first, pollInterval, func(ctx context.Context) error {
 		err := c.target.eachNode(ctx, c.collect)
-		if err == nil && len(c.runs) == 0 {
+		if err == nil && len(c.runs) == 0 && c.target.Pod.Phase != api.PodSleeping {
 			return errors.New("no node sees the pod's processes running")
 		}
 		return err

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/zeebo/xxh3"
 	"golang.org/x/sys/unix"
@@ -45,8 +46,18 @@ func (s Store) markVerified(uid string) error {
 	return os.WriteFile(s.verifiedFile(uid), []byte(bootID()), 0o600)
 }
 
-// Verified reports whether a pod's data was sealed or verified since the host booted.
+// Verified reports whether a pod's data was sealed or verified within a day, and since the host booted.
 func (s Store) Verified(uid string) bool {
+	info, err := os.Stat(s.verifiedFile(uid))
+	return err == nil && time.Since(info.ModTime()).Abs() < 24*time.Hour && s.sameBoot(uid)
+}
+
+// Doubt makes Verified false.
+func (s Store) Doubt(uid string) {
+	_ = os.Chtimes(s.verifiedFile(uid), time.Time{}, time.Unix(1, 0)) // it fails if that is so already
+}
+
+func (s Store) sameBoot(uid string) bool {
 	boot, err := bounded.ReadRecord(s.verifiedFile(uid))
 	return err == nil && string(boot) == bootID()
 }
@@ -58,7 +69,7 @@ func (s Store) Verify(ctx context.Context, uid string, r Record) error {
 		return err
 	}
 	if found != r.Digest {
-		return fmt.Errorf("its memory in %s is damaged", s.Data(uid))
+		return fmt.Errorf("its memory is damaged, in %s on %s", s.Data(uid), s.Node.Name)
 	}
 	return s.markVerified(uid)
 }

@@ -185,7 +185,7 @@ func (s Store) DropInterrupted() (uids []string, err error) {
 		if s.State(uid) != Waking {
 			continue
 		}
-		if _, untraced := os.Stat(s.Node.MoveDir(node.WakeID(uid))); untraced != nil || !s.Verified(uid) {
+		if _, untraced := os.Stat(s.Node.MoveDir(node.WakeID(uid))); untraced != nil || !s.sameBoot(uid) {
 			uids, err = append(uids, uid), errors.Join(err, s.Remove(uid))
 		}
 	}

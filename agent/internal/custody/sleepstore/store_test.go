@@ -51,6 +51,9 @@ func TestMemoryThatMayHaveRunDoesNotSurviveAReboot(t *testing.T) {
 
 	require.NoError(t, errors.Join(s.Verify(t.Context(), uid, r), os.MkdirAll(s.Node.MoveDir(node.WakeID(uid)), 0o700), s.BeginWake(uid)))
 	require.Error(t, s.BeginWake(uid))
+	require.True(t, s.Verified(uid))
+	s.Doubt(uid)
+	require.False(t, s.Verified(uid))
 	require.Empty(t, dropped(), "without a reboot the restore shows whether it has run")
 	require.NoError(t, errors.Join(s.UndoWake(uid), s.BeginWake(uid)))
 	reboot(t, s)

@@ -20,7 +20,7 @@ func reportOf(r migrate.Report) api.Report {
 		Rounds: r.Rounds, ThrottledMS: api.Milliseconds(r.Throttled), LowestCPUPct: percent(cmp.Or(r.LowestShare, 1)),
 		ClosingConnections: r.Closing, MemoryBytes: r.MemoryBytes, SavedBytes: r.SavedBytes,
 		FilesBytes: r.Files.Bytes, FilesFrozenBytes: r.Files.FrozenBytes, FilesFrozenMS: api.Milliseconds(r.Files.FrozenTime),
-		Warnings: api.JoinWarnings(r.Warnings), Notes: api.JoinWarnings(r.Notes),
+		Warnings: api.JoinWarnings(r.Warnings), Notes: api.JoinWarnings(r.Notes), Asleep: r.Plan.Pod.Sleep != nil,
 	}
 	for _, s := range r.Steps {
 		out.Steps = append(out.Steps, api.Step{Name: s.Name, MS: api.Milliseconds(s.Took)})

@@ -76,6 +76,7 @@ func (d *Departure) Freeze() (err error) {
 func (d *Departure) End() (woke bool) {
 	close(d.ended)
 	<-d.waking
+	d.m.Store.Doubt(d.uid) // if it is still here, the target may have found it damaged
 	d.m.with(func() { d.e.interrupt, d.e.recheck = nil, true })
 	d.e.poke.Notify()
 	return d.woken && !d.m.Store.Has(d.uid)

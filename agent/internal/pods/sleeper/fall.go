@@ -75,7 +75,7 @@ func (m *Manager) fallAsleep(ctx context.Context, e *entry, p state.Pod, why str
 	m.Counter.Slept(false)
 	m.Events.Emit(events.Event{
 		Type: events.Normal, Reason: "Asleep", Pod: p.Name, Series: "sleep",
-		Message: fmt.Sprintf("fell asleep %s, with %d TCP connections and %s on disk", why, len(r.Connections), units.Size(r.Bytes)),
+		Message: fmt.Sprintf("fell asleep %s, with %s on disk; open TCP connections: %d", why, units.Size(r.Bytes), len(r.Connections)),
 	})
 	m.Log.Info("a pod has fallen asleep", "pod", p.Name, "bytes", r.Bytes, "ms", time.Since(begun).Milliseconds())
 	return m.adopt(ctx, e, p)

@@ -54,7 +54,7 @@ func (m *Manager) watchIdle(ctx context.Context, e *entry) (again time.Duration,
 	})
 	if err != nil && idle() && ctx.Err() == nil { // nothing has interrupted it
 		why := "it can't sleep: " + reasonOf(err)
-		m.keepAwake(e, why)
+		m.with(func() { e.active, e.cpu = event{time.Now(), why}, cpuSample{} }) // the attempt has used its CPU
 		m.Events.Emit(events.Event{Type: events.Warning, Reason: "SleepFailed", Pod: p.Name, Series: "idle", Message: why})
 	}
 	return period, nil
@@ -98,8 +98,10 @@ func (m *Manager) busy(e *entry, p state.Pod) string {
 	switch {
 	case users > 0:
 		return "a command runs in it"
-	case p.Stopped || p.Deleting:
-		return "it is stopped, or being removed"
+	case p.Deleting:
+		return "it is being removed"
+	case p.Stopped:
+		return "it is stopped"
 	case !v.PodReady(p.UID):
 		return "it is not ready, so no Service would send it a packet"
 	}

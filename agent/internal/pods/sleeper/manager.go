@@ -81,7 +81,7 @@ type Manager struct {
 	Events    *events.Log
 	Log       *slog.Logger
 
-	falling sync.Mutex // lets one idle pod be dumped at a time
+	falling sync.Mutex // lets one idle pod be dumped or verified at a time
 
 	mu   sync.Mutex
 	pods map[string]*entry // by UID

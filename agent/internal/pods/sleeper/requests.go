@@ -65,8 +65,10 @@ func (m *Manager) Wake(ctx context.Context, p state.Pod, why string) (release fu
 			err = api.Errorf(api.Unavailable, what, "%w", ErrMoved).WithCure("try again")
 		case !m.Store.Has(p.UID):
 			return release, nil
+		case failure.at.After(begun) && failure.what == errNoLease.Error():
+			err = api.Errorf(api.Unavailable, what, "%s", failure.what).WithCure(Cure(p.Name, failure.what))
 		case failure.at.After(begun):
-			err = api.Errorf(api.Internal, what, "%s", failure.what).WithCure(RestartCure(p.Name))
+			err = api.Errorf(api.Internal, what, "%s", failure.what).WithCure(Cure(p.Name, failure.what))
 		case stuck && now.Migration == "" && time.Since(begun) > roomTimeout:
 			err = api.Errorf(api.FailedPrecondition, what, "its node lacks the memory, and no other has taken it").
 				WithCure("free some memory, and it wakes by itself; see drover events pod/" + p.Name)
@@ -84,8 +86,11 @@ func (m *Manager) Wake(ctx context.Context, p state.Pod, why string) (release fu
 	return nil, err
 }
 
-// RestartCure tells the user what to do about a pod that can't wake.
-func RestartCure(pod string) string {
+// Cure tells the user what to do about a pod that can't wake.
+func Cure(pod, problem string) string {
+	if problem == errNoLease.Error() {
+		return "it wakes when its node reaches the servers again; see drover status"
+	}
 	return fmt.Sprintf("the agent keeps trying; to give up its memory and restart it on its files: drover pod stop %s, then drover pod start %[1]s", pod)
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/criu"
 	"github.com/drover-mesh/drover/agent/internal/custody/fencing"
 	"github.com/drover-mesh/drover/agent/internal/custody/sleepstore"
@@ -24,6 +25,11 @@ import (
 	"github.com/drover-mesh/drover/agent/route"
 	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
+)
+
+var (
+	errNoLease    = errors.New("it has a failover policy, and its node has no lease")
+	errFailedOver = errors.New("it has failed over to another node")
 )
 
 func (m *Manager) wakePlan(p state.Pod) migrate.Plan {
@@ -40,7 +46,7 @@ func (m *Manager) Gated(uid string) bool {
 // tendAsleep wakes a sleeping pod when something wants it.
 func (m *Manager) tendAsleep(ctx context.Context, e *entry) (again time.Duration, _ error) {
 	p, policy := m.peek(e)
-	var due bool
+	due, unchecked := false, !m.Store.Verified(p.UID)
 	m.with(func() {
 		if why := m.State.View().CheckSleep(p); why != "" {
 			e.disturb(why)
@@ -51,7 +57,7 @@ func (m *Manager) tendAsleep(ctx context.Context, e *entry) (again time.Duration
 		if e.failures > 0 {
 			again = min(time.Second<<min(e.failures-1, 6), maxRetry) - time.Since(e.failure.at)
 		}
-		due = e.asleep == nil || e.recheck || e.wanted != "" && again <= 0 || p.Stopped
+		due = e.asleep == nil || e.recheck || (e.wanted != "" || unchecked) && again <= 0 || p.Stopped
 	})
 	if !due {
 		return again, nil
@@ -65,8 +71,11 @@ func (m *Manager) tendAsleep(ctx context.Context, e *entry) (again time.Duration
 		}
 		var wanted bool
 		err := m.recover(ctx, e, p)
-		if m.with(func() { wanted = e.wanted != "" }); err != nil || !wanted || again > 0 || !m.Store.Has(p.UID) {
+		if m.with(func() { wanted = e.wanted != "" }); err != nil || again > 0 || !m.Store.Has(p.UID) {
 			return err
+		} else if !wanted {
+			again = m.scrub(ctx, e, p)
+			return nil
 		}
 		if again = time.Second; m.claimRoom(e, p, true) == "" {
 			again = lockRetry
@@ -117,6 +126,10 @@ func (m *Manager) wake(ctx context.Context, e *entry, p state.Pod) error {
 }
 
 func (m *Manager) fail(e *entry, p state.Pod, err error) {
+	if errors.Is(err, errFailedOver) { // its copy here is about to be removed
+		m.with(func() { e.failure.at, e.failures = time.Now(), e.failures+1 })
+		return
+	}
 	why := events.Clip(err.Error())
 	m.with(func() { e.failure, e.failures, e.claims = event{time.Now(), why}, e.failures+1, false })
 	m.Counter.Woke(0, true)
@@ -170,16 +183,37 @@ func (m *Manager) restore(ctx context.Context, e *entry, p state.Pod) (err error
 
 // mayRun waits for a lease, if a pod needs one. A node that has regained its lease may have lost the pod meanwhile.
 func (m *Manager) mayRun(ctx context.Context, p state.Pod) error {
-	if err := m.Fence.Await(ctx, p, fencing.LeaseWait); err != nil {
+	if err := m.Fence.Await(ctx, p, fencing.LeaseWait); err != nil && api.AsError(err).Code == api.Unavailable {
+		return errNoLease
+	} else if err != nil {
 		return err
 	}
 	if now, _ := m.State.View().PodByUID(p.UID); now.Node != m.Node.Name || !now.Continues(p.Epoch) {
-		return errors.New("it has failed over to another node")
+		return errFailedOver
 	}
 	return nil
 }
 
-// verify checks what a reboot may have changed.
+// scrub verifies a locked pod that is due for it, so that no client is the first to find that it can't wake.
+func (m *Manager) scrub(ctx context.Context, e *entry, p state.Pod) (again time.Duration) {
+	if m.Store.Verified(p.UID) {
+		return 0
+	} else if !m.falling.TryLock() {
+		return time.Second
+	}
+	defer m.falling.Unlock()
+	r, err := m.Store.Record(p.UID)
+	if err == nil {
+		err = errors.Join(m.verify(ctx, p, r), m.Store.Evict(p.UID))
+	}
+	if err != nil && ctx.Err() == nil {
+		m.fail(e, p, err)
+		m.with(func() { e.disturb("a failed check of its memory") }) // so it keeps trying
+	}
+	return 0
+}
+
+// verify checks what a reboot or time may have changed.
 func (m *Manager) verify(ctx context.Context, p state.Pod, r sleepstore.Record) error {
 	here, factsErr := m.Node.Facts(ctx, m.Driver)
 	settings, settingsErr := m.Driver.Settings(p)
@@ -264,7 +298,7 @@ func (m *Manager) finishWake(ctx context.Context, e *entry, p state.Pod, took ti
 	m.setAwake(e)
 	e.poke.Notify()
 	m.Counter.Woke(took, false)
-	m.Events.Emit(events.Event{Type: events.Normal, Reason: "Woken", Pod: p.Name, Series: "wake", Message: fmt.Sprintf("woken in %d ms by %s", took.Milliseconds(), why)})
+	m.Events.Emit(events.Event{Type: events.Normal, Reason: "Woken", Pod: p.Name, Series: "wake", Message: fmt.Sprintf("woken in %d ms by %s", took.Round(time.Millisecond).Milliseconds(), why)})
 	return m.Target.Forget(ctx, plan)
 }
 

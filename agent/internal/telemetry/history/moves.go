@@ -148,7 +148,9 @@ func endEvent(m *droverv1.FinishedMove) *droverv1.Event {
 	switch observe.Outcome(m.GetOutcome()) {
 	case observe.Succeeded:
 		e.Type, e.Reason, e.Message = events.Normal, "MoveSucceeded", "moved to "+m.GetTo()
-		if r := m.GetReport(); r != nil {
+		if r := m.GetReport(); r.GetAsleep() {
+			e.Message += fmt.Sprintf(" in its sleep: total %s, sent %s", duration(r.GetTotalMs()), units.Size(r.GetBytesSent()))
+		} else if r != nil {
 			e.Message += fmt.Sprintf(": downtime %s, total %s, sent %s", duration(r.GetDowntimeMs()), duration(r.GetTotalMs()), units.Size(r.GetBytesSent()))
 		}
 	case observe.Refused:
