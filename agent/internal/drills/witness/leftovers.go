@@ -35,9 +35,9 @@ func (w *Witness) leftovers(ctx context.Context, j job) ([]string, error) {
 		}
 	}
 	if p, _ := v.PodByUID(j.UID); p.Node == w.Node.Name {
-		add(network.Held, "a hold on the pod's incoming packets")
+		add(network.Held && p.Sleep == nil, "a hold on the pod's incoming packets")
 		add(network.Diverted.IsValid(), "a route that diverts the pod's packets")
-		add(network.EgressCut, "a block on the pod's outgoing packets")
+		add(network.EgressCut && p.Sleep == nil, "a block on the pod's outgoing packets")
 		return found, nil
 	}
 	_, err = w.Driver.Info(j.UID)
