@@ -123,8 +123,11 @@ func (m *Machine) reincarnate(pod Pod, node string, epoch uint64, o Origin) Pod 
 	return pod
 }
 
-// describeLoss tells the user what the pod loses by restarting from o.
+// describeLoss tells the user what the pod loses by restarting from o. It returns "" if that is nothing.
 func (p Pod) describeLoss(o Origin) string {
+	if o.Kind == OriginFrozen && p.Sleep != nil { // a target wakes no pod before its move is complete
+		return ""
+	}
 	if o.Kind == OriginFrozen {
 		return fmt.Sprintf("what it did on %s after its move %s had brought it there, and its TCP connections", o.From, o.Move)
 	}

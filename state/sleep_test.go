@@ -79,3 +79,16 @@ func TestAPodWithAStandbyOrASharedVolumeStaysAwake(t *testing.T) {
 	p, _ := m.View().Pod("alone")
 	require.Empty(t, m.View().CheckSleep(p))
 }
+
+func TestASleepingPodLosesNothingWithItsTarget(t *testing.T) {
+	web := creation("web", "ams")
+	web.Failover = FailoverRestart
+	m := sharingMesh(t, web)
+	m.t.level = LevelSleep
+	applyAll(t, m, asleep("web", Sleep{}), Reserve{Migration: "m", Pod: "web", Source: "ams", Target: "fra"}, Activate{Migration: "m", Node: "fra", Epoch: 2},
+		AbortAndFailover{Migration: "m", UID: "web", Epoch: 2, From: "fra", To: "ams", Term: 3, At: time.Unix(1, 0)})
+	p, _ := m.View().Pod("web")
+	require.Equal(t, OriginFrozen, p.Origin.Kind)
+	require.NotNil(t, p.Sleep)
+	require.Empty(t, p.Origin.Lost)
+}

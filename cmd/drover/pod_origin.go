@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/drover-mesh/drover/agent/api"
@@ -35,9 +36,12 @@ func (c *cli) originFields(o *api.Origin) [][2]string {
 		state = "its standby, as it was at " + c.when(o.Taken)
 	}
 	if o.Kind == "frozen" {
-		state = "the frozen copy left by move " + o.Move + "; its TCP connections were closed"
+		state = "the frozen copy left by move " + o.Move
+		if o.Lost != "" { // a sleeping pod keeps them
+			state += "; its TCP connections were closed"
+		}
 	}
-	lost := o.Lost
+	lost := cmp.Or(o.Lost, "nothing")
 	if o.Restarted != "" {
 		lost += ". Also its memory: it has restarted on those files, because " + o.Restarted
 	}

@@ -24,9 +24,10 @@ func arrival() map[decide.Step]func(*mover, decide.Step) {
 }
 
 // arrive begins the arrival of a pod when this node has heard of its move, in a while if need be.
-func (a *agent) arrive(m decide.Move, tries int, answer func(failed string)) {
+func (a *agent) arrive(m decide.Move, asleep bool, tries int, answer func(failed string)) {
 	n := a.n
 	g, ok := n.view().Migration(m.ID)
+	pod, _ := n.view().Pod(m.Pod)
 	switch x := a.mover(m.ID + arriving); {
 	case !ok && tries == 0:
 		answer("the move is not heard of")
@@ -36,9 +37,9 @@ func (a *agent) arrive(m decide.Move, tries int, answer func(failed string)) {
 			answer("what an earlier move left is still being removed")
 			return
 		}
-		n.w.d.timer(n.agent, 250*time.Millisecond, "hearsay", func() { a.arrive(m, tries-1, answer) })
+		n.w.d.timer(n.agent, 250*time.Millisecond, "hearsay", func() { a.arrive(m, asleep, tries-1, answer) })
 		return
-	case g.Phase != state.Reserved || g.Source != m.Source || g.Target != n.name || g.Epoch != m.Epoch || g.UID != m.UID:
+	case g.Phase != state.Reserved || g.Source != m.Source || g.Target != n.name || g.Epoch != m.Epoch || g.UID != m.UID || asleep != (pod.Sleep != nil):
 		answer("the mesh knows the move otherwise")
 		return
 	case x != nil:

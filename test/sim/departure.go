@@ -58,7 +58,7 @@ func (x *mover) call(step decide.Step, what string, serve func(peer *agent, answ
 
 func (x *mover) askToPrepare(step decide.Step) {
 	move := x.move
-	x.call(step, "prepare "+move.ID, func(peer *agent, answer func(string)) { peer.arrive(move, 20, answer) })
+	x.call(step, "prepare "+move.ID, func(peer *agent, answer func(string)) { peer.arrive(move, x.asleep, 20, answer) })
 }
 
 func (x *mover) presync(step decide.Step) {

@@ -1,6 +1,7 @@
 package history
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"strings"
@@ -154,7 +155,7 @@ func restartEvent(command state.Command, p state.Pod) *droverv1.Event {
 		state.OriginImage: "restarts from its image", state.OriginFrozen: "resumes from its frozen copy",
 		state.OriginStandby: "resumes from its standby", state.OriginCheckpoint: "resumes from the checkpoint " + o.Checkpoint,
 	}[o.Kind]
-	e := podEvent(events.Warning, "FailedOver", p, fmt.Sprintf("%s; the pod %s on %s; lost: %s", o.Reason, how, p.Node, o.Lost))
+	e := podEvent(events.Warning, "FailedOver", p, fmt.Sprintf("%s; the pod %s on %s; lost: %s", o.Reason, how, p.Node, cmp.Or(o.Lost, "nothing")))
 	if _, asked := command.(state.RestorePod); asked {
 		e = podEvent(events.Normal, "Restored", p, fmt.Sprintf("%s on request; lost: %s", how, o.Lost))
 	}
