@@ -175,3 +175,12 @@ func throughout(t *testing.T, d time.Duration, check func()) {
 		check()
 	}
 }
+
+// cordonServer leaves a strict mesh with the three nodes for pods that an open one has.
+func (m *mesh) cordonServer(t *testing.T) {
+	t.Helper()
+	if m.server != "" {
+		m.opened(t, m.server)
+		m.do(t, m.server, "node", "cordon", m.server)
+	}
+}

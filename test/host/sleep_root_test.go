@@ -174,6 +174,7 @@ func TestAnIdlePodFallsAsleepDespiteProbesAndScrapes(t *testing.T) {
 
 func TestASleepingPodMovesWithoutWaking(t *testing.T) {
 	m := begin(t)
+	m.cordonServer(t)
 	n := m.napper(t, "ams", napperPod("nap", "", "", ""))
 	n.conn.keepAlive(t)
 	n.sleep()
@@ -352,6 +353,7 @@ func TestASleepingPodWakesOnAFullDisk(t *testing.T) {
 
 func TestAPodWakesWhereThereIsMemory(t *testing.T) {
 	m := begin(t)
+	m.cordonServer(t)
 	since := time.Now()
 	node, err := m.clients["ams"].GetNode(t.Context(), "ams")
 	require.NoError(t, err)
