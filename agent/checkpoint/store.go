@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -19,6 +18,7 @@ import (
 
 	"github.com/drover-mesh/drover/durable"
 	"github.com/drover-mesh/drover/internal/bounded"
+	"github.com/drover-mesh/drover/internal/filecopy"
 )
 
 // Errors of a Store.
@@ -169,7 +169,7 @@ func (s *Store) Lend(name, borrower string) (dir string, err error) {
 		case strings.HasPrefix(filepath.Base(to), "pages-"), !strings.HasPrefix(f.Path, imagesPrefix):
 			err = os.Link(from, to)
 		default:
-			err = copyFile(from, to)
+			err = filecopy.Private(from, to)
 		}
 	}
 	return dir, err
@@ -177,20 +177,6 @@ func (s *Store) Lend(name, borrower string) (dir string, err error) {
 
 // Return removes a borrower's working copy.
 func (s *Store) Return(borrower string) error { return os.RemoveAll(s.Dir(borrower) + draftSuffix) }
-
-func copyFile(from, to string) error {
-	in, err := os.Open(from)
-	if err != nil {
-		return err
-	}
-	defer in.Close()
-	out, err := os.OpenFile(to, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = io.Copy(out, in)
-	return errors.Join(err, out.Close())
-}
 
 // Draft is a checkpoint that is being written.
 type Draft struct {

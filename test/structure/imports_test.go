@@ -23,6 +23,7 @@ type importRule struct {
 // importRules say who may import what. The first rule that fits a directory holds.
 var importRules = []importRule{
 	{dir: "internal/bounded"},
+	{dir: "internal/filecopy"},
 	{dir: "internal/firewall", thirdParty: []string{"github.com/google/nftables", "golang.org/x/sys"}},
 	{dir: "internal/netmap"},
 	{dir: "internal/endpoint"},
@@ -90,7 +91,7 @@ func (r importRule) allows(own, path string, test bool) bool {
 	switch {
 	case test && (local == "test/isolation" || local == "test/volatile" || local == "test/fixture" || local == "test/bird" || local == "test/lab" || local == "test/kubelab"): // what a test runs on, whatever it tests
 		return true
-	case local == "internal/bounded", local == "internal/task", local == "internal/progress", local == "internal/units", local == "internal/yamlfile", local == "internal/inodes", local == "internal/inet", local == "internal/firewall", local == "internal/netmap", local == "internal/runc", local == "internal/traceid", local == "internal/logs",
+	case local == "internal/bounded", local == "internal/filecopy", local == "internal/task", local == "internal/progress", local == "internal/units", local == "internal/yamlfile", local == "internal/inodes", local == "internal/inet", local == "internal/firewall", local == "internal/netmap", local == "internal/runc", local == "internal/traceid", local == "internal/logs",
 		local == "internal/endpoint", local == "internal/ping", local == "internal/traversal":
 		return true
 	case strings.HasPrefix(local+"/", "internal/kube/") && r.kube:

@@ -2,7 +2,6 @@ package sleepstore
 
 import (
 	"errors"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/sys/disk"
+	"github.com/drover-mesh/drover/internal/filecopy"
 )
 
 // Lend returns a working copy of a pod's images, because a restore edits them. The large ones, which it only reads, are hard links.
@@ -31,22 +31,8 @@ func (s Store) Lend(uid string) (dir string, err error) {
 		case strings.HasPrefix(d.Name(), "pages-"), strings.HasPrefix(d.Name(), "tmpfs-"), strings.HasPrefix(d.Name(), "ghost-file-"):
 			return os.Link(from, to)
 		}
-		return copyFile(from, to)
+		return filecopy.Private(from, to)
 	})
-}
-
-func copyFile(from, to string) error {
-	in, err := os.Open(from)
-	if err != nil {
-		return err
-	}
-	defer in.Close()
-	out, err := os.OpenFile(to, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = io.Copy(out, in)
-	return errors.Join(err, out.Close())
 }
 
 // The ballast is a file that holds the space for the small files of many wakes, in case the disk fills while pods sleep. It is
