@@ -38,10 +38,10 @@ func (r *Restore) adapt() error {
 // launch starts the monitor, which starts the runtime, which starts CRIU.
 func (r *Restore) launch(ctx context.Context) error {
 	o := r.options
-	has := o.Features.hasOption
-	if o.Features.help == "" {
-		has = supportedOptions(ctx, "") // runc finds the same CRIU through the PATH of detached.Environ
+	if o.Features.options == "" {
+		o.Features.options = supportedOptions(ctx, "") // runc finds the same CRIU through the PATH of detached.Environ
 	}
+	has := o.Features.options.has
 	config, err := r.config(has)
 	if err != nil {
 		return err

@@ -42,15 +42,15 @@ const (
 	vmflagsDir = "vmflags-dir"
 )
 
-// supportedOptions returns a test for whether that CRIU has an option. CRIU refuses a request with an unknown one.
-func supportedOptions(ctx context.Context, program string) func(option string) bool {
-	out, _ := probe(ctx, programOrDefault(program), "--help")
-	return Features{help: out}.hasOption
+// options is the help text of a CRIU. CRIU refuses a request with an option that is not in it.
+type options string
+
+func supportedOptions(ctx context.Context, program string) options {
+	out, _ := probe(ctx, programOrDefault(program), "--help") // a CRIU that fails has no option
+	return options(out)
 }
 
-func (f Features) hasOption(option string) bool {
-	return strings.Contains(f.help, "--"+option)
-}
+func (o options) has(option string) bool { return strings.Contains(string(o), "--"+option) }
 
 // leaveOut makes CRIU omit from the images what a restore can get in other ways.
 //
@@ -63,7 +63,7 @@ func (f Features) hasOption(option string) bool {
 // a connection that is already closed. leaveOut returns that connection, or nil if all memory is dumped. It must be the
 // first file that CRIU inherits, and the caller closes it.
 func leaveOut(ctx context.Context, opts *rpc.CriuOpts, o DumpOptions) (*os.File, error) {
-	has := supportedOptions(ctx, o.Program)
+	has := supportedOptions(ctx, o.Program).has
 	if o.LeaveShared && !has(shmemExternal) {
 		return nil, fmt.Errorf("%s can't leave out shared memory, it lacks the patches in configs/criu; run `drover doctor`", programOrDefault(o.Program))
 	}

@@ -67,7 +67,7 @@ type Features struct {
 	TimeNS        bool // clocks can continue from where they were
 
 	patches string // see HasPatch
-	help    string // see hasOption
+	options options
 }
 
 // HasPatch reports whether CRIU was built with configs/criu/NAME.patch. It is false for builds that don't list their patches;
@@ -117,8 +117,8 @@ func Probe(ctx context.Context, program string) (Features, error) {
 		_, err := probe(ctx, program, "check", "--feature", feature)
 		*has = err == nil
 	}
-	f.help, _ = probe(ctx, program, "--help")
-	has := f.hasOption
+	f.options = supportedOptions(ctx, program)
+	has := f.options.has
 	f.LazyExternal, f.SharedMemory, f.RouteEvents = has(lazyExternal), has(shmemExternal) && has(shmemDir), has(skipRouteEvents)
 	f.LazyLocked, f.SharedHuge, f.Forked, f.Segments = has(lazyLocked), has(hugetlbExternal), has(forkedPages), has(sysvExternal)
 	f.Patched = has(gateOption) // that patch is newer than those without an option

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"os"
 	"runtime/debug"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -40,14 +41,12 @@ func (c *cli) pagerCommand() *cobra.Command {
 			orders := bufio.NewReader(os.Stdin)
 			if opts.Dir == "" { // a spare may wait for days, so it locks no memory yet
 				debug.FreeOSMemory()
-				_, _ = orders.Peek(1) // Await reports an error
+				line, _ := orders.ReadString('\n') // at the end of the orders, Await returns no container
+				opts.Dir = strings.TrimSuffix(line, "\n")
 			}
 			var err error
 			if opts.Containers, err = fill.Await(orders); err != nil || len(opts.Containers) == 0 {
 				return err
-			}
-			if opts.Dir == "" {
-				opts.Dir, opts.Containers = opts.Containers[0].Work, opts.Containers[1:]
 			}
 			opts.Args = []string{os.Args[0], "pager", "--dir", opts.Dir}
 			for _, c := range opts.Containers {

@@ -85,7 +85,7 @@ func Prepare(dir string, command ...string) (_ *Prepared, err error) {
 	return &Prepared{dir: dir, cmd: cmd, heard: heard, orders: orders}, nil
 }
 
-// Assign gives a store to a pager that was prepared without a dir. [Await] then returns that before the containers, as a Work.
+// Assign gives a store to a pager that was prepared without a dir. The pager reads it as one line, before it calls [Await].
 func (w *Prepared) Assign(dir string) { w.dir, w.late = dir, true }
 
 // Close ends the process.
@@ -104,7 +104,7 @@ func (w *Prepared) start(ctx context.Context, containers []Container) error {
 	defer w.heard.Close()
 	var orders strings.Builder
 	if w.late {
-		orders.WriteString(Container{Name: "store", Work: w.dir}.String() + "\n")
+		orders.WriteString(w.dir + "\n")
 	}
 	for _, c := range containers {
 		orders.WriteString(c.String() + "\n")
