@@ -43,7 +43,7 @@ func TestASleepingPodWakesForWhatIsMeantForIt(t *testing.T) {
 	t.Log("an open connection")
 	_, err = fmt.Sscan(n.ask("clocks"), &runningAfter, &wallAfter)
 	require.NoError(t, err)
-	assert.Greater(t, (wallAfter-wall)-(runningAfter-running), nap.Seconds(), "the monotonic clock stands still")
+	assert.Greater(t, (wallAfter-wall)-(runningAfter-running), nap.Seconds(), "the monotonic clock stops")
 	n.requireWokenBy(`TCP from \S+ to port 7000`)
 	n.requireWhole()
 	for _, wake := range []struct {

@@ -62,7 +62,7 @@ func (s Store) KeepBallast() error {
 
 // DropBallast frees enough for one wake, if the disk is full.
 func (s Store) DropBallast() {
-	free, _ := disk.Free(s.Node.StateDir)
+	free, _ := disk.Free(s.Node.StateDir) // if that is unknown, the disk counts as full
 	if info, err := os.Stat(s.ballast()); err == nil && free < ballastStep {
 		_ = os.Truncate(s.ballast(), max(info.Size()-ballastStep, 0)) // the wake reports a lack of space
 	}

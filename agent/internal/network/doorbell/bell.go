@@ -1,4 +1,4 @@
-// Package doorbell tells the agent of the packets that keep a pod awake or should wake it. An nftables table logs a few of them on their
+// Package doorbell reports to the agent the packets that keep a pod awake or should wake it. An nftables table logs a few of them on their
 // way, so no packet waits for the agent. See "Sleep" in agent/route/DESIGN.md.
 package doorbell
 

@@ -36,7 +36,7 @@ func (f *Finder) Run(ctx context.Context) {
 			return 0, nil
 		}
 		for _, p := range f.State.View().NeedingRoom() {
-			again = time.Second // no commit tells of free memory
+			again = time.Second // memory becomes free without a commit
 			if _, taken := f.busy.LoadOrStore(p.UID, true); !taken {
 				moves.Go(func() {
 					defer f.busy.Delete(p.UID)

@@ -43,7 +43,7 @@ func Of(manifest []byte) Policy {
 	var m struct {
 		Metadata struct{ Annotations map[string]string }
 	}
-	_ = json.Unmarshal(manifest, &m)
+	_ = json.Unmarshal(manifest, &m) // an invalid one has no annotations
 	p := Policy{Cores: defaultCores}
 	for key, value := range m.Metadata.Annotations {
 		p.set(key, value)
@@ -68,7 +68,7 @@ func (p *Policy) set(key, value string) (invalid string) {
 	case BelowCPUKey:
 		var cores float64
 		if !strings.ContainsAny(value, "eE") {
-			q, _ := resource.ParseQuantity(value)
+			q, _ := resource.ParseQuantity(value) // an invalid one is 0
 			cores = q.AsApproximateFloat64()
 		}
 		if cores < 0.001 || cores > 1000 {

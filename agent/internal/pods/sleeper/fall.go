@@ -133,7 +133,7 @@ func (m *Manager) save(ctx context.Context, what string, e *entry, p state.Pod) 
 	if err := m.checkHarms(what, p, &r); err != nil {
 		return r, err
 	}
-	room, err := m.room(ctx, r.Facts.MemoryBytes)
+	free, err := m.freeSpace(ctx, r.Facts.MemoryBytes)
 	if err != nil {
 		return r, err
 	}
@@ -152,7 +152,7 @@ func (m *Manager) save(ctx context.Context, what string, e *entry, p state.Pod) 
 	if r.Paged = features.Userfaultfd && r.Facts.Unshares == ""; r.Paged {
 		shared := features.SharedMemory
 		plan.Mode, plan.Omissions = migrate.PreCopy, migrate.Omissions{SharedPages: shared, HugePages: shared && features.SharedHuge, SegmentPages: features.Segments}
-		if memory, err = m.Source.MemSync.Store(ctx, plan, m.Store.Pages(p.UID), room); err != nil {
+		if memory, err = m.Source.MemSync.Store(ctx, plan, m.Store.Pages(p.UID), free); err != nil {
 			return r, err
 		}
 		defer func() { err = errors.Join(err, memory.Close()) }()
@@ -208,17 +208,17 @@ func (m *Manager) checkHarms(what string, p state.Pod, r *sleepstore.Record) err
 	}
 	r.NoteDevices(dirs)
 	if h, harmed := r.Harm(dirs, settings.Accept); harmed {
-		cure := fmt.Sprintf("keep such files in a volume, or accept this with the annotation %s: %s", preserve.AcceptAnnotation, h.Name)
+		fix := fmt.Sprintf("keep such files in a volume, or accept this with the annotation %s: %s", preserve.AcceptAnnotation, h.Name)
 		if len(h.In) == 0 {
-			cure = fmt.Sprintf("to accept this, annotate the pod with %s: %s", preserve.AcceptAnnotation, h.Name)
+			fix = fmt.Sprintf("to accept this, annotate the pod with %s: %s", preserve.AcceptAnnotation, h.Name)
 		}
-		return refused(what, migrate.Refusal{Node: m.Node.Name, Reason: h.Reason, Cure: cure})
+		return refused(what, migrate.Refusal{Node: m.Node.Name, Reason: h.Reason, Cure: fix})
 	}
 	return nil
 }
 
-// room returns how many bytes a pod's memory may take on disk, if that is enough.
-func (m *Manager) room(ctx context.Context, need int64) (int64, error) {
+// freeSpace returns how many bytes a pod's memory may take on disk, if that is enough.
+func (m *Manager) freeSpace(ctx context.Context, need int64) (int64, error) {
 	const what = "the pod's memory"
 	if err := cmp.Or(m.Quota.CheckDrill(what), m.Quota.Admit(ctx, need, what)); err != nil {
 		return 0, err
@@ -286,7 +286,7 @@ func (m *Manager) dump(ctx context.Context, e *entry, plan migrate.Plan, memory 
 	return err
 }
 
-// finishRecord adds what the images tell, and puts them and the pod's files on disk.
+// finishRecord adds what the images show, and puts them and the pod's files on disk.
 func (m *Manager) finishRecord(ctx context.Context, plan migrate.Plan, r *sleepstore.Record) (err error) {
 	uid := plan.Pod.UID
 	if r.History, err = restore.ReadHistory(m.Store.Images(uid)); err != nil {

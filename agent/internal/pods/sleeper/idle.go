@@ -81,7 +81,7 @@ func (m *Manager) sampleCPU(e *entry, period time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	last, elapsed := e.cpu, now.at.Sub(e.cpu.at)
-	if err != nil || elapsed < period/2 { // busy tells of a pod without processes
+	if err != nil || elapsed < period/2 { // busy reports a pod without processes
 		return
 	}
 	if cores := (now.used - last.used).Seconds() / elapsed.Seconds(); !last.at.IsZero() && cores >= policy.Cores {

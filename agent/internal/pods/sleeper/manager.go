@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/custody/fencing"
 	"github.com/drover-mesh/drover/agent/internal/custody/ownership"
 	"github.com/drover-mesh/drover/agent/internal/custody/sleepstore"
@@ -107,13 +108,20 @@ type entry struct {
 	wanted    string    // why it should wake, or ""
 	needsRoom time.Time // since when it lacks the memory to wake here
 	claims    bool      // it is taking back the memory that it has lent
-	failure   event     // of its last wake
+	failure   failure   // of its last wake
 	failures  int
 }
 
 type event struct {
 	at   time.Time
 	what string
+}
+
+// failure says why a pod could not wake, and what to do about that.
+type failure struct {
+	at       time.Time
+	code     api.Code
+	why, fix string
 }
 
 // with calls f with the lock held.

@@ -133,7 +133,7 @@ func (m *Manager) sift(e *entry, p state.Pod) error {
 func (m *Manager) setAsleep(e *entry, s *sleeping) {
 	m.with(func() {
 		if s, e.asleep, e.recheck = e.asleep, s, false; s == nil { // any failure so far was one of adopt
-			e.failure, e.failures = event{}, 0
+			e.failure, e.failures = failure{}, 0
 		}
 	})
 	if s != nil {
@@ -144,6 +144,6 @@ func (m *Manager) setAsleep(e *entry, s *sleeping) {
 }
 
 func (m *Manager) setAwake(e *entry) {
-	m.with(func() { e.needsRoom, e.failure, e.failures, e.cpu = time.Time{}, event{}, 0, cpuSample{} })
+	m.with(func() { e.needsRoom, e.failure, e.failures, e.cpu = time.Time{}, failure{}, 0, cpuSample{} })
 	m.setAsleep(e, nil)
 }

@@ -30,7 +30,7 @@ func (m *Manager) StateOf(p state.Pod) *state.Sleep {
 	return s
 }
 
-// RunReports tells the mesh which pods sleep, until ctx ends.
+// RunReports reports to the mesh which pods sleep, until ctx ends.
 func (m *Manager) RunReports(ctx context.Context) {
 	loop := task.Loop{
 		Wake: task.On(m.Changed.Watch(ctx)), Rest: lockRetry, Failed: task.LogOnce(m.Log.Warn, "could not report which pods sleep; they sleep and wake all the same"),
@@ -73,6 +73,9 @@ func (m *Manager) Describe(p state.Pod) *api.Sleep {
 	case asleep && e.asleep != nil:
 		s.Since, s.Bytes = e.asleep.since, e.asleep.bytes
 	}
-	s.Problem, s.NeedsRoom = e.failure.what, !e.needsRoom.IsZero() && !e.claims
+	if e.failure.why != "" {
+		s.Problem = e.failure.why + "; " + e.failure.fix
+	}
+	s.NeedsRoom = !e.needsRoom.IsZero() && !e.claims
 	return s
 }

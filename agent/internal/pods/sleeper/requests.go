@@ -3,7 +3,6 @@ package sleeper
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
@@ -56,19 +55,17 @@ func (m *Manager) Wake(ctx context.Context, p state.Pod, why string) (release fu
 		m.Owner.AwaitUnlocked(p.UID, begun)
 	}
 	for err == nil {
-		var failure event
+		var failed failure
 		var stuck bool
-		m.with(func() { failure, stuck = e.failure, !e.needsRoom.IsZero() && time.Since(e.needsRoom) > 2*roomTimeout })
+		m.with(func() { failed, stuck = e.failure, !e.needsRoom.IsZero() && time.Since(e.needsRoom) > 2*roomTimeout })
 		now, _ := m.State.View().PodByUID(p.UID)
 		switch {
 		case now.Node != m.Node.Name:
 			err = api.Errorf(api.Unavailable, what, "%w", ErrMoved).WithCure("try again")
 		case !m.Store.Has(p.UID):
 			return release, nil
-		case failure.at.After(begun) && failure.what == errNoLease.Error():
-			err = api.Errorf(api.Unavailable, what, "%s", failure.what).WithCure(Cure(p.Name, failure.what))
-		case failure.at.After(begun):
-			err = api.Errorf(api.Internal, what, "%s", failure.what).WithCure(Cure(p.Name, failure.what))
+		case failed.at.After(begun):
+			err = api.Errorf(failed.code, what, "%s", failed.why).WithCure(failed.fix)
 		case stuck && now.Migration == "" && time.Since(begun) > roomTimeout:
 			err = api.Errorf(api.FailedPrecondition, what, "its node lacks the memory, and no other has taken it").
 				WithCure("free some memory, and it wakes by itself; see drover events pod/" + p.Name)
@@ -76,7 +73,7 @@ func (m *Manager) Wake(ctx context.Context, p state.Pod, why string) (release fu
 			select {
 			case <-changed:
 			case <-committed:
-			case <-time.After(time.Second):
+			case <-time.After(time.Second): // a wait for memory ends by time alone
 			case <-ctx.Done():
 				err = ctx.Err()
 			}
@@ -86,15 +83,7 @@ func (m *Manager) Wake(ctx context.Context, p state.Pod, why string) (release fu
 	return nil, err
 }
 
-// Cure tells the user what to do about a pod that can't wake.
-func Cure(pod, problem string) string {
-	if problem == errNoLease.Error() {
-		return "it wakes when its node reaches the servers again; see drover status"
-	}
-	return fmt.Sprintf("the agent keeps trying; to give up its memory and restart it on its files: drover pod stop %s, then drover pod start %[1]s", pod)
-}
-
-// WakeToStop wakes a locked pod, so that its programs can save their data and say goodbye. If the wake fails, the pod ends without.
+// WakeToStop wakes a locked pod, so that its programs can shut down gracefully. If the wake fails, the pod ends without that.
 func (m *Manager) WakeToStop(ctx context.Context, p state.Pod) error {
 	if !m.Store.Has(p.UID) {
 		return nil
@@ -107,9 +96,9 @@ func (m *Manager) WakeToStop(ctx context.Context, p state.Pod) error {
 	if lack := m.claimRoom(e, p, false); lack == "" {
 		_ = m.wake(ctx, e, p) // it has reported a failure
 	} else if !p.Deleting || len(p.Needs.Volumes) > 0 {
-		why, cure := "it must wake to shut down, and can't: "+lack, "free some memory, or end it unwarned: drover pod stop "+p.Name+" --time 0s"
-		m.Events.Emit(events.Event{Type: events.Warning, Reason: "WakeBlocked", Pod: p.Name, Series: "wake", Message: why + "; " + cure})
-		return api.Errorf(api.FailedPrecondition, "stopping pod "+p.Name, "%s", why).WithCure(cure)
+		why, fix := "it must wake to shut down, and can't: "+lack, "free some memory, or skip the graceful shutdown: drover pod stop "+p.Name+" --time 0s"
+		m.Events.Emit(events.Event{Type: events.Warning, Reason: "WakeBlocked", Pod: p.Name, Series: "wake", Message: why + "; " + fix})
+		return api.Errorf(api.FailedPrecondition, "stopping pod "+p.Name, "%s", why).WithCure(fix)
 	}
 	return nil
 }

@@ -63,7 +63,7 @@ func (m *Manager) promised(v state.View, p state.Pod) string {
 		switch {
 		case other.Sleep != nil && other.Sleep.NeedsRoom && !e.claims: // it is about to leave
 			taken -= other.Needs.Memory
-		case other.LendsMemory() && e.claims && uid != p.UID: // the mesh has not heard of its wake yet
+		case other.LendsMemory() && e.claims && uid != p.UID: // the mesh has not learned of its wake yet
 			taken += other.Needs.Memory
 		}
 	}

@@ -62,31 +62,37 @@ func (m *Manager) tendAsleep(ctx context.Context, e *entry) (again time.Duration
 	if !due {
 		return again, nil
 	}
-	done, err := m.locked(p, func(p state.Pod) error {
-		if p.Stopped { // by somebody else, so the supervisor ends it once it runs
-			if again = time.Second; m.WakeToStop(ctx, p) != nil {
-				return nil
-			}
-			return m.Discard(ctx, p)
-		}
-		var wanted bool
-		err := m.recover(ctx, e, p)
-		if m.with(func() { wanted = e.wanted != "" }); err != nil || again > 0 || !m.Store.Has(p.UID) {
-			return err
-		} else if !wanted {
-			again = m.scrub(ctx, e, p)
-			return nil
-		}
-		if again = time.Second; m.claimRoom(e, p, true) == "" {
-			again = lockRetry
-			_ = m.wake(ctx, e, p) // it has reported a failure
-		}
-		return nil
+	done, err := m.locked(p, func(p state.Pod) (err error) {
+		again, err = m.actAsleep(ctx, e, p, again)
+		return err
 	})
 	if !done {
 		return lockRetry, err
 	}
 	return again, err
+}
+
+// actAsleep does what is due for a locked, sleeping pod. It neither wakes nor verifies the pod during a back-off.
+func (m *Manager) actAsleep(ctx context.Context, e *entry, p state.Pod, backOff time.Duration) (again time.Duration, _ error) {
+	if p.Stopped { // another node has committed that; once the pod runs, the supervisor shuts it down
+		if m.WakeToStop(ctx, p) != nil {
+			return time.Second, nil
+		}
+		return time.Second, m.Discard(ctx, p)
+	}
+	if err := m.recover(ctx, e, p); err != nil || backOff > 0 || !m.Store.Has(p.UID) {
+		return backOff, err
+	}
+	var wanted bool
+	m.with(func() { wanted = e.wanted != "" })
+	if !wanted {
+		return m.scrub(ctx, e, p), nil
+	}
+	if m.claimRoom(e, p, true) != "" {
+		return time.Second, nil
+	}
+	_ = m.wake(ctx, e, p) // it has reported a failure
+	return lockRetry, nil
 }
 
 // recover finishes what an earlier agent or a move has left of a locked pod. Afterwards the pod runs, or is ready to wake.
@@ -97,7 +103,7 @@ func (m *Manager) recover(ctx context.Context, e *entry, p state.Pod) error {
 	if state := m.Store.State(p.UID); state < sleepstore.Asleep {
 		return nil
 	} else if state == sleepstore.Waking || err == nil {
-		m.with(func() { e.disturb("a request to an agent that has stopped since") })
+		m.with(func() { e.disturb("a request from before the agent restarted") })
 		return m.undoWake(ctx, e, p)
 	}
 	if adopted {
@@ -126,14 +132,17 @@ func (m *Manager) wake(ctx context.Context, e *entry, p state.Pod) error {
 }
 
 func (m *Manager) fail(e *entry, p state.Pod, err error) {
-	if errors.Is(err, errFailedOver) { // its copy here is about to be removed
-		m.with(func() { e.failure.at, e.failures = time.Now(), e.failures+1 })
+	f := failure{time.Now(), api.Internal, events.Clip(err.Error()),
+		fmt.Sprintf("the agent keeps trying; to give up its memory and restart it on its files: drover pod stop %s, then drover pod start %[1]s", p.Name)}
+	if errors.Is(err, errNoLease) {
+		f.code, f.fix = api.Unavailable, "it wakes when its node reaches the servers again; see drover status"
+	}
+	m.with(func() { e.failure, e.failures, e.claims = f, e.failures+1, false })
+	if errors.Is(err, errFailedOver) { // no packet waits, and its copy here is about to be removed
 		return
 	}
-	why := events.Clip(err.Error())
-	m.with(func() { e.failure, e.failures, e.claims = event{time.Now(), why}, e.failures+1, false })
 	m.Counter.Woke(0, true)
-	m.Events.Emit(events.Event{Type: events.Warning, Reason: "WakeFailed", Pod: p.Name, Series: "wake", Message: "it stays asleep, and its packets wait: " + why})
+	m.Events.Emit(events.Event{Type: events.Warning, Reason: "WakeFailed", Pod: p.Name, Series: "wake", Message: "it stays asleep, and its packets wait: " + f.why})
 	e.changed.Notify()
 	m.Changed.Notify()
 }

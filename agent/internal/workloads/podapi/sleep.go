@@ -81,7 +81,7 @@ func describeAsleep(p state.Pod, out api.Pod) api.Pod {
 	case p.Migration != "":
 		out.Phase = api.PodMigrating
 	case out.Sleep.Problem != "":
-		out.Reason = "it can't wake: " + out.Sleep.Problem + "; " + sleeper.Cure(p.Name, out.Sleep.Problem)
+		out.Reason = "it can't wake: " + out.Sleep.Problem
 	case out.Sleep.NeedsRoom:
 		out.Reason = "it should wake, and waits for a node with enough memory"
 	}
