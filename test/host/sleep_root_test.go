@@ -312,6 +312,17 @@ func TestAFailedWakeIsReportedAndStartsNothing(t *testing.T) {
 	n.requireWhole()
 	m.do(t, "ams", "migrate", "nap", "--to", "ams")
 
+	t.Log("a pod that its agent can't take over")
+	n.sleep()
+	record := "/var/lib/drover/sleep/" + p.UID + "/asleep.json"
+	m.inSite(t, "ams", fmt.Sprintf("cp %s /run/record && echo damage >%[1]s", record))
+	m.kill(t, "ams")
+	m.awaitWhole(t)
+	assert.Contains(t, n.await(api.WakeFailed).Reason, "asleep.json")
+	m.inSite(t, "ams", "cat /run/record >"+record+" && rm /run/record")
+	n.await("Sleeping")
+	n.requireWhole()
+
 	t.Log("damage is found by a move, and again after a reboot")
 	n.sleep()
 	m.inSite(t, "ams", "printf damage | dd of=/var/lib/drover/sleep/"+p.UID+"/data/pages/pages bs=1 seek=1000000 conv=notrunc,fsync")
@@ -383,6 +394,37 @@ func TestAPodWakesWhereThereIsMemory(t *testing.T) {
 	}
 	m.awaitEvents(t, "ams", since, "Overcommitted nap")
 	n.requireWhole()
+}
+
+func TestASleepingPodOnAHostThatIsOutOfMemory(t *testing.T) {
+	m := begin(t)
+	since := time.Now()
+	m.loadPython(t)
+	m.applyAll(t, "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: naps}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}",
+		napperPod("db", "", "volumeMounts: [{name: data, mountPath: /data}]", "nodeName: ams, volumes: [{name: data, persistentVolumeClaim: {claimName: naps}}]"))
+	t.Cleanup(func() {
+		m.inSite(t, m.adminSite("ams"), "drover delete pvc naps")
+		eventually(t, "removing the volume", func() error { return m.clients["ams"].RemoveVolume(context.Background(), "naps") })
+	})
+	db, n := m.meetNapper(t, m.awaitSettled(t, "db")), m.napper(t, "ams", napperPod("nap", "", "", ""))
+	db.sleep()
+	n.sleep()
+	m.inSite(t, "ams", "sed 's/^MemAvailable:.*/MemAvailable: 1024 kB/' /proc/meminfo >/run/meminfo && mount --bind /run/meminfo /proc/meminfo")
+	t.Cleanup(func() { m.inSite(t, "ams", "umount /proc/meminfo && rm /run/meminfo") })
+
+	n.requireWhole()
+	assert.NotEqual(t, "ams", n.await("Running").Node)
+	m.awaitEvents(t, "ams", since, "NeedsRoom nap: it can't wake on ams: 1 MiB of memory are available")
+
+	t.Log("a pod with a volume waits to shut down, until the user gives that up")
+	m.refused(t, "it must wake to shut down", m.adminSite("ams"), "pod", "stop", "db")
+	db.requireAsleep()
+	_, stderr, _ := m.drover(t, m.adminSite("ams"), "delete", "pod", "db")
+	assert.Contains(t, stderr, "it is marked as deleted")
+	db.await("Terminating")
+	eventually(t, "it is ended", func() error { return m.clients["ams"].StopPod(t.Context(), "db", 0) })
+	m.awaitEvents(t, "ams", since, "WakeBlocked db: it must wake to shut down", "EndedAsleep db")
+	m.awaitGone(t, "ams", db.pod.UID)
 }
 
 func TestOtherFeaturesKnowSleepingPods(t *testing.T) {
