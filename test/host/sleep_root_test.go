@@ -418,7 +418,7 @@ func TestASleepingPodOnAHostThatIsOutOfMemory(t *testing.T) {
 
 	t.Log("a pod with a volume waits to shut down, until the user gives that up")
 	m.refused(t, "it must wake to shut down", m.adminSite("ams"), "pod", "stop", "db")
-	db.requireAsleep()
+	throughout(t, 3*time.Second, func() { require.False(t, db.requireAsleep().Sleep.NeedsRoom, "a refused stop must not move it") })
 	_, stderr, _ := m.drover(t, m.adminSite("ams"), "delete", "pod", "db")
 	assert.Contains(t, stderr, "it is marked as deleted")
 	db.await("Terminating")
