@@ -1,10 +1,7 @@
 package main
 
 import (
-	"bufio"
 	"os"
-	"runtime/debug"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -38,14 +35,13 @@ func (c *cli) pagerCommand() *cobra.Command {
 			if !wait {
 				return fill.Run(opts)
 			}
-			orders := bufio.NewReader(os.Stdin)
-			if opts.Dir == "" { // a spare may wait for days, so it locks no memory yet
-				debug.FreeOSMemory()
-				line, _ := orders.ReadString('\n') // at the end of the orders, Await returns no container
-				opts.Dir = strings.TrimSuffix(line, "\n")
-			}
 			var err error
-			if opts.Containers, err = fill.Await(orders); err != nil || len(opts.Containers) == 0 {
+			if opts.Dir == "" {
+				opts.Dir, opts.Containers, err = fill.AwaitSpare(os.Stdin)
+			} else {
+				opts.Containers, err = fill.Await(os.Stdin)
+			}
+			if err != nil || len(opts.Containers) == 0 {
 				return err
 			}
 			opts.Args = []string{os.Args[0], "pager", "--dir", opts.Dir}

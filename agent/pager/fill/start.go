@@ -85,7 +85,7 @@ func Prepare(dir string, command ...string) (_ *Prepared, err error) {
 	return &Prepared{dir: dir, cmd: cmd, heard: heard, orders: orders}, nil
 }
 
-// Assign gives a store to a pager that was prepared without a dir. The pager reads it as one line, before it calls [Await].
+// Assign gives a store to a pager that was prepared without a dir. That pager must call [AwaitSpare].
 func (w *Prepared) Assign(dir string) { w.dir, w.late = dir, true }
 
 // Close ends the process.
@@ -127,13 +127,36 @@ func (w *Prepared) start(ctx context.Context, containers []Container) error {
 
 // Await reads the containers that a pre-started pager is to serve. An empty list means that the pager should exit.
 func Await(orders io.Reader) (containers []Container, err error) {
+	text, err := awaitOrders(orders)
+	if err != nil {
+		return nil, err
+	}
+	return parseContainers(text)
+}
+
+// AwaitSpare is [Await] for a pager that was prepared without a dir.
+func AwaitSpare(orders io.Reader) (dir string, containers []Container, err error) {
+	text, err := awaitOrders(orders)
+	if err != nil {
+		return "", nil, err
+	}
+	dir, text, _ = strings.Cut(text, "\n")
+	containers, err = parseContainers(text)
+	return dir, containers, err
+}
+
+func awaitOrders(orders io.Reader) (string, error) {
 	debug.FreeOSMemory() // before memory is locked, after which it could not be freed
 	secure()             // only the first call is slow, and the pod is still running now
 	text, err := io.ReadAll(io.LimitReader(orders, maxOrders))
 	if err != nil {
-		return nil, fmt.Errorf("waiting for the start of a pager: %w", err)
+		return "", fmt.Errorf("waiting for the start of a pager: %w", err)
 	}
-	for line := range strings.Lines(string(text)) {
+	return string(text), nil
+}
+
+func parseContainers(text string) (containers []Container, err error) {
+	for line := range strings.Lines(text) {
 		c, err := ParseContainer(strings.TrimSuffix(line, "\n"))
 		if err != nil {
 			return nil, err
