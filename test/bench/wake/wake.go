@@ -51,7 +51,7 @@ type Result struct {
 	RoundTrip   Spread `json:"round_trip_ms"`
 	FallAsleep  Spread `json:"fall_asleep_ms"`
 	MemoryBytes int64  `json:"memory_bytes"`
-	// PodsBytes is how much less memory the machine has available with that many more sleeping Pods.
+	// PodsBytes is how much more memory the kernel can't reclaim with that many more sleeping Pods.
 	Pods      int               `json:"pods"`
 	PodsBytes int64             `json:"pods_bytes"`
 	Machine   migration.Machine `json:"machine"`
@@ -149,7 +149,7 @@ func spread(ms []float64) Spread {
 }
 
 func (b bench) footprint(ctx context.Context) (int64, error) {
-	before, err := b.available(ctx)
+	before, err := b.pinned(ctx)
 	for i := 0; i < b.Pods && err == nil; i++ {
 		b.status(fmt.Sprintf("pod %d of %d", i+1, b.Pods))
 		name := fmt.Sprint("idle-", i)
@@ -160,12 +160,13 @@ func (b bench) footprint(ctx context.Context) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	after, err := b.available(ctx)
-	return before - after, err
+	after, err := b.pinned(ctx)
+	return after - before, err
 }
 
-// available returns the memory that the kernel could give to new programs, once the agent has settled.
-func (b bench) available(ctx context.Context) (int64, error) {
+// pinned returns the memory that the kernel can't reclaim, once the agent has settled. Locked anonymous memory counts twice.
+// MemAvailable is no measure: it varies by tens of MiB on an idle machine.
+func (b bench) pinned(ctx context.Context) (int64, error) {
 	b.status(fmt.Sprintf("waiting %s for the agent to settle", settle))
 	if err := task.Pause(ctx, settle); err != nil {
 		return 0, err
@@ -175,8 +176,15 @@ func (b bench) available(ctx context.Context) (int64, error) {
 		return 0, err
 	}
 	m, err := proc.Meminfo()
-	if err != nil || m.MemAvailableBytes == nil {
-		return 0, errors.Join(errors.New("reading MemAvailable"), err)
+	if err != nil {
+		return 0, err
 	}
-	return int64(*m.MemAvailableBytes), nil
+	var sum int64
+	for _, bytes := range []*uint64{m.AnonPagesBytes, m.ShmemBytes, m.MlockedBytes, m.SUnreclaimBytes, m.PercpuBytes, m.KernelStackBytes, m.PageTablesBytes, m.VmallocUsedBytes} {
+		if bytes == nil {
+			return 0, errors.New("/proc/meminfo lacks a field")
+		}
+		sum += int64(*bytes)
+	}
+	return sum, nil
 }
