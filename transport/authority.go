@@ -43,11 +43,11 @@ type Authority struct {
 func newAuthority(meshName string) (*Authority, error) {
 	suffix := make([]byte, 4)
 	rand.Read(suffix)
-	return newAuthorityOf(meshName + "-" + hex.EncodeToString(suffix))
+	return newAuthorityOf(meshName + "-" + hex.EncodeToString(suffix), time.Now().Add(-clockSkew))
 }
 
 // newAuthorityOf creates a certificate authority for the mesh with that ID.
-func newAuthorityOf(mesh string) (*Authority, error) {
+func newAuthorityOf(mesh string, validFrom time.Time) (*Authority, error) {
 	public, private, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		return nil, err
@@ -55,7 +55,7 @@ func newAuthorityOf(mesh string) (*Authority, error) {
 	template := &x509.Certificate{
 		SerialNumber:          serialNumber(),
 		Subject:               pkix.Name{CommonName: "drover mesh " + mesh},
-		NotBefore:             time.Now().Add(-clockSkew),
+		NotBefore:             validFrom,
 		NotAfter:              time.Now().Add(authorityLifetime),
 		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 		BasicConstraintsValid: true,

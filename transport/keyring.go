@@ -161,7 +161,7 @@ func (id *Identity) NewKey(p state.KeyPurpose) (SharedKey, error) {
 	if p != state.KeyCA {
 		return SharedKey{Purpose: p, Secret: newGossipKey()}, nil
 	}
-	ca, err := newAuthorityOf(id.Mesh)
+	ca, err := newAuthorityOf(id.Mesh, id.ca.NotBefore) // not now: if this clock is ahead, no certificate would verify until then
 	if err != nil {
 		return SharedKey{}, err
 	}

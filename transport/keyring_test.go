@@ -2,9 +2,12 @@ package transport
 
 import (
 	"bytes"
+	"crypto/x509"
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -49,6 +52,19 @@ func TestTheKeyringKeepsAnIdentityLoadable(t *testing.T) {
 	id, err = id.StoreKeys(dir, next)
 	require.NoError(t, err)
 	require.Equal(t, []SharedKey{next}, id.Keys(state.KeyCA))
+}
+
+// A leader whose clock is ahead must not lock the mesh out until that date.
+func TestANewCAIsValidSinceTheOldOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		id, _ := foundedIdentity(t)
+		time.Sleep(70 * 24 * time.Hour)
+		next, err := id.NewKey(state.KeyCA)
+		require.NoError(t, err)
+		ca, err := x509.ParseCertificate(next.Certificate)
+		require.NoError(t, err)
+		require.Equal(t, id.ca.NotBefore, ca.NotBefore)
+	})
 }
 
 func FuzzKeyring(f *testing.F) {
