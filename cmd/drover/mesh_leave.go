@@ -16,7 +16,6 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/tunnel"
 	"github.com/drover-mesh/drover/configs"
-	"github.com/drover-mesh/drover/durable"
 	"github.com/drover-mesh/drover/internal/backup"
 )
 
@@ -113,28 +112,6 @@ func leave(ctx context.Context, file, socket string, force bool) (leaveResult, e
 		return leaveResult{}, api.Errorf(api.NotFound, what, "this host is not a node: neither %s nor %s exists", file, c.Identity)
 	}
 	return result, nil
-}
-
-// setVolumesAside keeps the next mesh from showing old files in a new volume of the same name, or from replacing them.
-func setVolumesAside(stateDir string) (aside string, err error) {
-	for _, name := range []string{"named", "copies"} {
-		entries, err := os.ReadDir(filepath.Join(stateDir, name))
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return "", fmt.Errorf("looking for volumes: %w", err)
-		}
-		if len(entries) == 0 {
-			continue
-		}
-		if aside == "" {
-			if aside, err = os.MkdirTemp(stateDir, "left-"); err != nil {
-				return "", err
-			}
-		}
-		if err := durable.Rename(filepath.Join(stateDir, name), filepath.Join(aside, name)); err != nil {
-			return "", fmt.Errorf("setting the volumes aside: %w", err)
-		}
-	}
-	return aside, nil
 }
 
 // agentRunning reports whether an agent listens on the socket.

@@ -173,6 +173,9 @@ func (n *meshRestorer) install(ctx context.Context, a *backup.Archive, config co
 	if err != nil {
 		return nil, err
 	}
+	if err := takeVolumesBack(config.StateDir, plan.PodsAt(config.Node)); err != nil {
+		return nil, err
+	}
 	err = files.commit(text, func(dir string) error {
 		return restore.Install(plan, dir, files.quorumDir(), config.Log.Logger(os.Stderr))
 	})

@@ -101,3 +101,6 @@ func (p *Plan) review(unchanged state.View) (err error) {
 	p.Accept = fmt.Sprintf("%.20x", sha256.Sum256(snapshot))
 	return err
 }
+
+// PodsAt returns a node's pods in the state from which the mesh continues.
+func (p *Plan) PodsAt(node string) []state.Pod { return p.rebuild.Newest.PodsAt(node) }

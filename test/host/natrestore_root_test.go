@@ -86,6 +86,9 @@ func TestRestoreBehindNATSparesThePodsOfItsHost(t *testing.T) {
 	m.startNode(t, "ams")
 	m.settle(t, "fra", "ams")
 	counter := m.redisWithClientAtFra(t, "ams")
+	m.run(t, "ams", []byte(`{apiVersion: v1, kind: Pod, metadata: {name: db}, spec: {volumes: [{name: data, persistentVolumeClaim: {claimName: rows}}],
+  containers: [{name: main, image: redis, command: [redis-server, --dir, /data, --save, "60 1"], volumeMounts: [{name: data, mountPath: /data}]}]}}`))
+	m.awaitOutput(t, "ams", "OK", "pod", "exec", "db", "--", "redis-cli", "set", "row", "kept")
 	restore := m.backUpAms(t)
 
 	counter.Start()
@@ -96,4 +99,8 @@ func TestRestoreBehindNATSparesThePodsOfItsHost(t *testing.T) {
 	m.startNode(t, "ams")
 	m.do(t, "ams", "migrate", "redis", "--to", "fra")
 	m.requireUnharmed(t, counter)
+	m.do(t, "ams", "pod", "stop", "db")
+	m.do(t, "ams", "pod", "start", "db")
+	m.awaitOutput(t, "ams", "PONG", "pod", "exec", "db", "--", "redis-cli", "ping")
+	require.Equal(t, "kept\n", m.do(t, "ams", "pod", "exec", "db", "--", "redis-cli", "get", "row"), "it has its volume")
 }
