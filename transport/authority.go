@@ -43,7 +43,7 @@ type Authority struct {
 func newAuthority(meshName string) (*Authority, error) {
 	suffix := make([]byte, 4)
 	rand.Read(suffix)
-	return newAuthorityOf(meshName + "-" + hex.EncodeToString(suffix), time.Now().Add(-clockSkew))
+	return newAuthorityOf(meshName+"-"+hex.EncodeToString(suffix), time.Now().Add(-clockSkew))
 }
 
 // newAuthorityOf creates a certificate authority for the mesh with that ID.

@@ -94,7 +94,7 @@ func (m *Manager) WakeToStop(ctx context.Context, p state.Pod) error {
 	}
 	if lack := m.claimRoom(e, p, false); lack == "" {
 		m.with(func() { e.disturb("the request to stop it") }) // not earlier: a pod that is wanted would move in order to wake
-		_ = m.wake(ctx, e, p) // it has reported a failure
+		_ = m.wake(ctx, e, p)                                  // it has reported a failure
 	} else if !p.Deleting || len(p.Needs.Volumes) > 0 {
 		why, fix := "it must wake to shut down, and can't: "+lack, "free some memory, or skip the graceful shutdown: drover pod stop "+p.Name+" --time 0s"
 		m.Events.Emit(events.Event{Type: events.Warning, Reason: "WakeBlocked", Pod: p.Name, Series: "wake", Message: why + "; " + fix})
