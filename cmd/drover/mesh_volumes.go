@@ -38,13 +38,17 @@ func setVolumesAside(stateDir string) (aside string, err error) {
 // takeVolumesBack undoes setVolumesAside for those of a restored node's pods that are still on this host.
 func takeVolumesBack(stateDir string, pods []state.Pod) error {
 	aside, here := lastSetAside(stateDir), podsIn(stateDir)
+	if aside == "" {
+		return nil
+	}
 	for _, p := range pods {
-		if aside == "" || !slices.Contains(here, p.UID) {
+		if !slices.Contains(here, p.UID) {
 			continue
 		}
 		for _, volume := range p.Needs.Volumes {
 			from, to := filepath.Join(aside, "named", volume), filepath.Join(stateDir, "named", volume)
-			if _, err := os.Lstat(from); errors.Is(err, fs.ErrNotExist) { // an earlier attempt or another pod has taken it
+			_, missing := os.Lstat(from)
+			if _, err := os.Lstat(to); err == nil || errors.Is(missing, fs.ErrNotExist) { // an earlier attempt or another pod has taken it
 				continue
 			}
 			if err := errors.Join(durable.MkdirAll(filepath.Dir(to), 0o700), durable.Rename(from, to)); err != nil {
@@ -52,6 +56,7 @@ func takeVolumesBack(stateDir string, pods []state.Pod) error {
 			}
 		}
 	}
+	_, _ = os.Remove(filepath.Join(aside, "named")), os.Remove(aside) // only if they are empty
 	return nil
 }
 
