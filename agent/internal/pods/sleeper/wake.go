@@ -134,11 +134,14 @@ func (m *Manager) wake(ctx context.Context, e *entry, p state.Pod) error {
 func (m *Manager) fail(e *entry, p state.Pod, err error) {
 	f := failure{time.Now(), api.Internal, events.Clip(err.Error()),
 		fmt.Sprintf("the agent keeps trying; to give up its memory and restart it on its files: drover pod stop %s, then drover pod start %[1]s", p.Name)}
-	if errors.Is(err, errNoLease) {
+	failedOver := errors.Is(err, errFailedOver)
+	if failedOver {
+		f.code, f.fix = api.Unavailable, "try again; see drover pod describe "+p.Name
+	} else if errors.Is(err, errNoLease) {
 		f.code, f.fix = api.Unavailable, "it wakes when its node reaches the servers again; see drover status"
 	}
 	m.with(func() { e.failure, e.failures, e.claims = f, e.failures+1, false })
-	if errors.Is(err, errFailedOver) { // no packet waits, and its copy here is about to be removed
+	if failedOver { // no packet waits, and its copy here is about to be removed
 		return
 	}
 	m.Counter.Woke(0, true)
