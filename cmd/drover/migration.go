@@ -101,11 +101,7 @@ func (c *cli) migrationTable(w io.Writer, moves []move) error {
 	}
 	var rows [][]string
 	for _, m := range moves {
-		var downtime string
-		if m.Report != nil {
-			downtime = ui.Milliseconds(m.Report.DowntimeMS)
-		}
-		row := []string{m.ID, m.Pod, m.From, m.To, string(m.Phase), m.Step, m.Outcome, downtime, utcTime(m.Started)}
+		row := []string{m.ID, m.Pod, m.From, m.To, string(m.Phase), m.Step, m.Outcome, downtimeText(m.Report), utcTime(m.Started)}
 		if grouped {
 			row = append(row, m.Group)
 		}
@@ -115,6 +111,16 @@ func (c *cli) migrationTable(w io.Writer, moves []move) error {
 		rows = append(rows, row)
 	}
 	return ui.Table(w, headings, rows)
+}
+
+func downtimeText(r *api.Report) string {
+	switch {
+	case r == nil:
+		return ""
+	case r.Asleep:
+		return "asleep"
+	}
+	return ui.Milliseconds(r.DowntimeMS)
 }
 
 func (c *cli) describeMigration(w io.Writer, m move) error {
@@ -141,7 +147,7 @@ func (c *cli) describeMigration(w io.Writer, m move) error {
 		for _, note := range r.Notes.List() {
 			pairs = append(pairs, [2]string{"Note", note})
 		}
-		pairs = append(pairs, [2]string{"Mode", r.Mode}, [2]string{"Downtime", ui.Milliseconds(r.DowntimeMS)}, [2]string{"Total", ui.Duration(r.TotalMS)},
+		pairs = append(pairs, [2]string{"Mode", r.Mode}, [2]string{"Downtime", downtimeText(r)}, [2]string{"Total", ui.Duration(r.TotalMS)},
 			[2]string{"Sent", fmt.Sprintf("%s, %s of it while paused", units.Size(r.BytesSent), units.Size(r.FrozenBytes))})
 		if r.Rounds > 0 {
 			pairs = append(pairs, [2]string{"Memory", fmt.Sprintf("%s in %s, %s saved", units.Size(r.MemoryBytes), ui.Count(r.Rounds, "round"), units.Size(r.SavedBytes))})

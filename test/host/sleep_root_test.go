@@ -193,6 +193,7 @@ func TestASleepingPodMovesWithoutWaking(t *testing.T) {
 	assert.Contains(t, m.do(t, "ams", "migrate", "nap", "--to", "fra", "--dry-run"), "moves without waking")
 	assert.Contains(t, m.do(t, "ams", "migrate", "nap", "--to", "fra"), "nap has moved to fra in its sleep")
 	requireAsleepOn("fra")
+	m.awaitOutput(t, "ams", ` nap +ams +fra .* asleep `, "migration", "ls")
 	m.awaitGone(t, "ams", n.pod.UID)
 	m.opened(t, "ams", "fra")
 	m.do(t, "ams", "node", "cordon", "ams")
