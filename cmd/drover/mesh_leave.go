@@ -86,7 +86,7 @@ func leave(ctx context.Context, file, socket string, force bool) (leaveResult, e
 			WithCure("start the agent again and move them away: drover node drain " + c.Node + "\nor pass --force to leave them unmanaged")
 	}
 	if _, err := os.Lstat(c.Identity); err == nil {
-		if result.Kept, err = setVolumesAside(c.StateDir); err != nil {
+		if result.Kept, err = setVolumesAside(c.StateDir, c.Identity); err != nil {
 			return leaveResult{}, meshError(what, err)
 		}
 	}

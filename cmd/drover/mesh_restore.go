@@ -173,11 +173,11 @@ func (n *meshRestorer) install(ctx context.Context, a *backup.Archive, config co
 	if err != nil {
 		return nil, err
 	}
-	if err := takeVolumesBack(config.StateDir, plan.PodsAt(config.Node)); err != nil {
-		return nil, err
-	}
 	err = files.commit(text, func(dir string) error {
-		return restore.Install(plan, dir, files.quorumDir(), config.Log.Logger(os.Stderr))
+		if err := restore.Install(plan, dir, files.quorumDir(), config.Log.Logger(os.Stderr)); err != nil {
+			return err
+		}
+		return takeVolumesBack(config.StateDir, dir, plan.State())
 	})
 	if err != nil {
 		return nil, errors.Join(err, os.RemoveAll(files.quorumDir()))

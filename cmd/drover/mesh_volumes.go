@@ -7,14 +7,20 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/drover-mesh/drover/durable"
 	"github.com/drover-mesh/drover/state"
+	"github.com/drover-mesh/drover/transport"
 )
 
 // setVolumesAside keeps the next mesh from showing old files in a new volume of the same name, or from replacing them.
-func setVolumesAside(stateDir string) (aside string, err error) {
+func setVolumesAside(stateDir, identityDir string) (aside string, err error) {
+	prefix := "left-"
+	if id, err := transport.LoadIdentity(identityDir); err == nil { // a host with a damaged one can leave too
+		prefix = asidePrefix(id)
+	}
 	for _, name := range []string{"named", "copies"} {
 		entries, err := os.ReadDir(filepath.Join(stateDir, name))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -24,7 +30,7 @@ func setVolumesAside(stateDir string) (aside string, err error) {
 			continue
 		}
 		if aside == "" {
-			if aside, err = os.MkdirTemp(stateDir, "left-"); err != nil {
+			if aside, err = os.MkdirTemp(stateDir, prefix); err != nil {
 				return "", err
 			}
 		}
@@ -35,39 +41,52 @@ func setVolumesAside(stateDir string) (aside string, err error) {
 	return aside, nil
 }
 
-// takeVolumesBack undoes setVolumesAside for those of a restored node's pods that are still on this host.
-func takeVolumesBack(stateDir string, pods []state.Pod) error {
-	aside, here := lastSetAside(stateDir), podsIn(stateDir)
+// takeVolumesBack undoes setVolumesAside for the volumes and copies that v has on a restored node.
+func takeVolumesBack(stateDir, identityDir string, v state.View) error {
+	id, err := transport.LoadIdentity(identityDir)
+	if err != nil {
+		return err
+	}
+	here := podsIn(stateDir)
+	aside := lastSetAside(stateDir, id, slices.ContainsFunc(v.PodsAt(id.Node), func(p state.Pod) bool { return slices.Contains(here, p.UID) }))
 	if aside == "" {
 		return nil
 	}
-	for _, p := range pods {
-		if !slices.Contains(here, p.UID) {
+	var paths []string
+	for _, volume := range v.VolumesAt(id.Node) {
+		paths = append(paths, filepath.Join("named", volume.Name))
+	}
+	for _, c := range v.CopiesAt(id.Node) {
+		paths = append(paths, filepath.Join("copies", c.Name))
+	}
+	for _, path := range paths {
+		from, to := filepath.Join(aside, path), filepath.Join(stateDir, path)
+		_, missing := os.Lstat(from)
+		if _, err := os.Lstat(to); err == nil || errors.Is(missing, fs.ErrNotExist) { // an earlier attempt has taken it
 			continue
 		}
-		for _, volume := range p.Needs.Volumes {
-			from, to := filepath.Join(aside, "named", volume), filepath.Join(stateDir, "named", volume)
-			_, missing := os.Lstat(from)
-			if _, err := os.Lstat(to); err == nil || errors.Is(missing, fs.ErrNotExist) { // an earlier attempt or another pod has taken it
-				continue
-			}
-			if err := errors.Join(durable.MkdirAll(filepath.Dir(to), 0o700), durable.Rename(from, to)); err != nil {
-				return fmt.Errorf("giving pod %s its volume %s back: %w", p.Name, volume, err)
-			}
+		if err := errors.Join(durable.MkdirAll(filepath.Dir(to), 0o700), durable.Rename(from, to)); err != nil {
+			return fmt.Errorf("taking %s back: %w", from, err)
 		}
 	}
-	_, _ = os.Remove(filepath.Join(aside, "named")), os.Remove(aside) // only if they are empty
+	for _, name := range []string{"named", "copies", "."} {
+		_ = os.Remove(filepath.Join(aside, name)) // only if it is empty
+	}
 	return nil
 }
 
-// lastSetAside returns the directory that setVolumesAside has made last, or "".
-func lastSetAside(stateDir string) (dir string) {
+// lastSetAside returns the directory that setVolumesAside has made last for a node, or "". One that names no owner counts only if
+// the node's pods are still on this host.
+func lastSetAside(stateDir string, id *transport.Identity, hasPods bool) (dir string) {
 	all, _ := fs.Glob(os.DirFS(stateDir), "left-*") // the pattern is valid
 	var last time.Time
 	for _, name := range all {
-		if info, err := os.Stat(filepath.Join(stateDir, name)); err == nil && info.ModTime().After(last) {
+		own := strings.HasPrefix(name, asidePrefix(id)) || hasPods && !strings.Contains(name, "@")
+		if info, err := os.Stat(filepath.Join(stateDir, name)); own && err == nil && info.ModTime().After(last) {
 			dir, last = filepath.Join(stateDir, name), info.ModTime()
 		}
 	}
 	return dir
 }
+
+func asidePrefix(id *transport.Identity) string { return "left-" + id.Node + "@" + id.Mesh + "-" }

@@ -102,5 +102,5 @@ func (p *Plan) review(unchanged state.View) (err error) {
 	return err
 }
 
-// PodsAt returns a node's pods in the state from which the mesh continues.
-func (p *Plan) PodsAt(node string) []state.Pod { return p.rebuild.Newest.PodsAt(node) }
+// State returns the state from which the mesh continues.
+func (p *Plan) State() state.View { return p.rebuild.Newest }

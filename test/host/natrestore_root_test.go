@@ -4,6 +4,7 @@ package host
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
@@ -86,9 +87,17 @@ func TestRestoreBehindNATSparesThePodsOfItsHost(t *testing.T) {
 	m.startNode(t, "ams")
 	m.settle(t, "fra", "ams")
 	counter := m.redisWithClientAtFra(t, "ams")
-	m.run(t, "ams", []byte(`{apiVersion: v1, kind: Pod, metadata: {name: db}, spec: {volumes: [{name: data, persistentVolumeClaim: {claimName: rows}}],
-  containers: [{name: main, image: redis, command: [redis-server, --dir, /data, --save, "60 1"], volumeMounts: [{name: data, mountPath: /data}]}]}}`))
-	m.awaitOutput(t, "ams", "OK", "pod", "exec", "db", "--", "redis-cli", "set", "row", "kept")
+	runDatabase := func(name string) {
+		m.run(t, "ams", fmt.Appendf(nil, `{apiVersion: v1, kind: Pod, metadata: {name: %s}, spec: {volumes: [{name: data, persistentVolumeClaim: {claimName: %[1]s}}],
+  containers: [{name: main, image: redis, command: [redis-server, --dir, /data, --save, "60 1"], volumeMounts: [{name: data, mountPath: /data}]}]}}`, name))
+		m.awaitOutput(t, "ams", "PONG", "pod", "exec", name, "--", "redis-cli", "ping")
+	}
+	for _, name := range []string{"db", "later"} {
+		runDatabase(name)
+		m.do(t, "ams", "pod", "exec", name, "--", "redis-cli", "set", "row", "kept")
+	}
+	m.do(t, "ams", "pod", "exec", "later", "--", "redis-cli", "save")
+	m.do(t, "ams", "pod", "rm", "later")
 	restore := m.backUpAms(t)
 
 	counter.Start()
@@ -103,4 +112,6 @@ func TestRestoreBehindNATSparesThePodsOfItsHost(t *testing.T) {
 	m.do(t, "ams", "pod", "start", "db")
 	m.awaitOutput(t, "ams", "PONG", "pod", "exec", "db", "--", "redis-cli", "ping")
 	require.Equal(t, "kept\n", m.do(t, "ams", "pod", "exec", "db", "--", "redis-cli", "get", "row"), "it has its volume")
+	runDatabase("later")
+	require.Equal(t, "kept\n", m.do(t, "ams", "pod", "exec", "later", "--", "redis-cli", "get", "row"), "the volume had no pod")
 }
