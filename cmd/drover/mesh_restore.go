@@ -177,7 +177,11 @@ func (n *meshRestorer) install(ctx context.Context, a *backup.Archive, config co
 		if err := restore.Install(plan, dir, files.quorumDir(), config.Log.Logger(os.Stderr)); err != nil {
 			return err
 		}
-		return takeVolumesBack(config.StateDir, dir, plan.State())
+		id, err := transport.LoadIdentity(dir)
+		if err != nil {
+			return err
+		}
+		return takeVolumesBack(config.StateDir, id, plan.State())
 	})
 	if err != nil {
 		return nil, errors.Join(err, os.RemoveAll(files.quorumDir()))

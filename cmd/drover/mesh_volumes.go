@@ -18,7 +18,7 @@ import (
 // setVolumesAside keeps the next mesh from showing old files in a new volume of the same name, or from replacing them.
 func setVolumesAside(stateDir, identityDir string) (aside string, err error) {
 	prefix := "left-"
-	if id, err := transport.LoadIdentity(identityDir); err == nil { // a host with a damaged one can leave too
+	if id, err := transport.LoadIdentity(identityDir); err == nil { // a host with a damaged identity can leave too
 		prefix = asidePrefix(id)
 	}
 	for _, name := range []string{"named", "copies"} {
@@ -41,12 +41,15 @@ func setVolumesAside(stateDir, identityDir string) (aside string, err error) {
 	return aside, nil
 }
 
+// holdings says what a mesh has on a node.
+type holdings interface {
+	PodsAt(node string) []state.Pod
+	VolumesAt(node string) []state.Volume
+	CopiesAt(node string) []state.Copy
+}
+
 // takeVolumesBack undoes setVolumesAside for the volumes and copies that v has on a restored node.
-func takeVolumesBack(stateDir, identityDir string, v state.View) error {
-	id, err := transport.LoadIdentity(identityDir)
-	if err != nil {
-		return err
-	}
+func takeVolumesBack(stateDir string, id *transport.Identity, v holdings) error {
 	here := podsIn(stateDir)
 	aside := lastSetAside(stateDir, id, slices.ContainsFunc(v.PodsAt(id.Node), func(p state.Pod) bool { return slices.Contains(here, p.UID) }))
 	if aside == "" {
@@ -62,7 +65,7 @@ func takeVolumesBack(stateDir, identityDir string, v state.View) error {
 	for _, path := range paths {
 		from, to := filepath.Join(aside, path), filepath.Join(stateDir, path)
 		_, missing := os.Lstat(from)
-		if _, err := os.Lstat(to); err == nil || errors.Is(missing, fs.ErrNotExist) { // an earlier attempt has taken it
+		if _, err := os.Lstat(to); err == nil || errors.Is(missing, fs.ErrNotExist) { // it is back already, or was never set aside
 			continue
 		}
 		if err := errors.Join(durable.MkdirAll(filepath.Dir(to), 0o700), durable.Rename(from, to)); err != nil {
