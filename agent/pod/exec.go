@@ -25,6 +25,8 @@ type Exec struct {
 	Stdin          io.Reader // nil for none
 	Stdout, Stderr io.Writer
 	Sizes          <-chan Size // terminal size changes; may be nil
+	// Used gets the CPU time that the command and runc have used, when they have ended. It may be nil.
+	Used func(time.Duration)
 }
 
 // Size is the size of a terminal, in characters.
@@ -75,6 +77,11 @@ func (r *Runtime) exec(ctx context.Context, uid, container string, e Exec) (int,
 	args = append(append(args, containerID(uid, container)), e.Command...)
 	x.cmd = exec.Command(args[0], args[1:]...)
 	x.cmd.Env = detached.Environ()
+	defer func() {
+		if ended := x.cmd.ProcessState; ended != nil && e.Used != nil { // runc has reaped the command, so this includes it
+			e.Used(ended.UserTime() + ended.SystemTime())
+		}
+	}()
 	if e.TTY {
 		return x.onTerminal(ctx, e)
 	}

@@ -172,6 +172,15 @@ func TestAnIdlePodFallsAsleepDespiteProbesAndScrapes(t *testing.T) {
 	assert.Zero(t, n.get().Restarts())
 }
 
+// The probes of databases often start a whole runtime. This one runs during many samples of the pod's CPU time.
+func TestACostlyProbeLetsAPodSleep(t *testing.T) {
+	m := begin(t)
+	m.loadPython(t)
+	m.applyAll(t, napperPod("nap", "drover.dev/sleep-after: 4s",
+		`readinessProbe: {exec: {command: [python3, -c, "while __import__('time').process_time() < 0.5: pass"]}, periodSeconds: 1, timeoutSeconds: 60}`, "nodeName: ams"))
+	(&napper{t: t, m: m, pod: api.Pod{Name: "nap"}}).await("Sleeping")
+}
+
 func TestASleepingPodMovesWithoutWaking(t *testing.T) {
 	m := begin(t)
 	m.cordonServer(t)

@@ -51,7 +51,7 @@ func (w worker) awaitPostStart(ctx context.Context, inFlight *sync.RWMutex, hook
 func (w worker) runHook(ctx context.Context, hook *pod.Hook) error {
 	switch {
 	case hook.Exec != nil:
-		return w.exec(ctx, hook.Exec, io.Discard)
+		return w.exec(ctx, pod.Exec{Command: hook.Exec, Stdout: io.Discard, Stderr: io.Discard})
 	case hook.HTTP != nil:
 		err := probeHTTP(ctx, w.dial, hook.HTTP, w.pod.Addr.String(), io.Discard)
 		if _, answered := errors.AsType[statusError](err); !answered {

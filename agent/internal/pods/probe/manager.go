@@ -37,6 +37,7 @@ type Manager struct {
 	Log     *slog.Logger
 
 	limiter execLimiter
+	meter   meter
 	scanned bool // the first scan is done; containers found later have just started
 
 	mu     sync.Mutex
@@ -54,7 +55,6 @@ type target struct {
 
 	inFlight sync.RWMutex // read-locked while a probe runs
 
-	cpu   atomic.Int64         // see [Manager.CPUTime]
 	ready atomic.Pointer[bool] // nil until the probes have a result
 }
 
@@ -73,9 +73,9 @@ func (m *Manager) Run(ctx context.Context) {
 	m.limiter = newExecLimiter(runtime.NumCPU())
 	task.Sleep(ctx, pollInterval) // recovery locks each pod at the start, and the first scan would miss it
 	task.Loop{Wake: task.On(m.Changed.Watch(ctx)), Rest: pollInterval}.RunTimed(ctx, func(ctx context.Context) (again time.Duration, _ error) {
-		want := map[string]bool{}
+		want, here := map[string]bool{}, map[string]bool{}
 		for _, s := range m.State.View().PodsAt(m.Node) {
-			if !m.mayHaveProbes(s) {
+			if here[s.UID] = true; !m.mayHaveProbes(s) {
 				continue
 			}
 			again = pollInterval
@@ -85,6 +85,7 @@ func (m *Manager) Run(ctx context.Context) {
 		}
 		m.scanned = true
 		m.stopWorkers(func(id string, _ *target) bool { return !want[id] })
+		m.meter.keep(here)
 		return again, nil
 	})
 	m.stopWorkers(func(string, *target) bool { return true })
@@ -140,6 +141,7 @@ func (m *Manager) startWorker(ctx context.Context, s state.Pod, c pod.ContainerS
 	m.active[host.RootID(s.UID, c.Name)] = tgt
 	w := worker{
 		manager: m, pod: s, container: c.Name, startup: c.Startup, preexisting: !m.scanned, log: m.Log.With("pod", s.Name, "container", c.Name),
+		execCost: new(execCost),
 	}
 	w.probe = func(ctx context.Context, probe *pod.Probe) error {
 		release, err := m.limiter.acquire(ctx, &tgt.inFlight, probe)
@@ -147,7 +149,6 @@ func (m *Manager) startWorker(ctx context.Context, s state.Pod, c pod.ContainerS
 			return err
 		}
 		defer release()
-		defer m.charge(tgt)()
 		if err := w.probeOnce(ctx, probe); err != nil || probe != p.Startup {
 			return err
 		}

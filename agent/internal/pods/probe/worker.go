@@ -3,7 +3,6 @@ package probe
 import (
 	"context"
 	"fmt"
-	"io"
 	"log/slog"
 	"math/rand/v2"
 	"net"
@@ -25,6 +24,7 @@ type worker struct {
 	startup     string // the state of its startup probe when the worker began
 	preexisting bool   // the container started before this agent
 	log         *slog.Logger
+	execCost    *execCost
 	probe       func(ctx context.Context, p *pod.Probe) error // runs the probe once
 }
 
@@ -107,6 +107,7 @@ func (w worker) watch(ctx context.Context, p *pod.Probe, report func(passed bool
 func (w worker) probeOnce(ctx context.Context, p *pod.Probe) error {
 	ctx, cancel := context.WithTimeout(ctx, p.Timeout)
 	defer cancel()
+	defer w.manager.meter.charge(w.manager.Runtime, w.pod.UID, w.execCost.allowance(p))()
 	var out output
 	var err error
 	switch {
@@ -117,7 +118,7 @@ func (w worker) probeOnce(ctx context.Context, p *pod.Probe) error {
 	case p.GRPC != nil:
 		return probeGRPC(ctx, w.dial, p.GRPC, w.pod.Addr.String())
 	default:
-		err = w.exec(ctx, p.Exec, &out)
+		err = w.exec(ctx, pod.Exec{Command: p.Exec, Stdout: &out, Stderr: &out, Used: w.execCost.note})
 	}
 	if err == nil || len(out) == 0 {
 		return err
@@ -129,10 +130,10 @@ func (w worker) probeOnce(ctx context.Context, p *pod.Probe) error {
 }
 
 // exec runs a command in the container.
-func (w worker) exec(ctx context.Context, command []string, out io.Writer) error {
-	code, err := w.manager.Runtime.Exec(ctx, w.pod.UID, w.container, pod.Exec{Command: command, Stdout: out, Stderr: out})
+func (w worker) exec(ctx context.Context, e pod.Exec) error {
+	code, err := w.manager.Runtime.Exec(ctx, w.pod.UID, w.container, e)
 	if err == nil && code != 0 {
-		err = fmt.Errorf("%s exited with code %d", command[0], code)
+		err = fmt.Errorf("%s exited with code %d", e.Command[0], code)
 	}
 	return err
 }

@@ -76,8 +76,8 @@ func (m *Manager) keepAwake(e *entry, why string) {
 // sampleCPU keeps a pod awake that has computed since the last sample.
 func (m *Manager) sampleCPU(e *entry, period time.Duration) {
 	p, policy := m.peek(e)
-	used, err := m.Driver.CPUTime(p.UID)
-	now := cpuSample{time.Now(), used - m.Probes.CPUTime(p.UID)}
+	used, err := m.Probes.WorkTime(p.UID)
+	now := cpuSample{time.Now(), used}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	last, elapsed := e.cpu, now.at.Sub(e.cpu.at)

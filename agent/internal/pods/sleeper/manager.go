@@ -40,7 +40,6 @@ type podDriver interface {
 	driver.Inspector
 	driver.Manifests
 	driver.Files
-	driver.CPU
 	driver.Checker
 	Reset(ctx context.Context, p state.Pod) error
 	Vacate(ctx context.Context, uid string, h driver.History) error
@@ -49,8 +48,8 @@ type podDriver interface {
 // prober is what this package needs of the probes.
 type prober interface {
 	driver.Probes
-	// CPUTime returns how much of a pod's CPU time its probes have taken.
-	CPUTime(uid string) time.Duration
+	// WorkTime returns a pod's CPU time without that of its probes.
+	WorkTime(uid string) (time.Duration, error)
 }
 
 // counter keeps the metrics of sleep.
