@@ -120,12 +120,12 @@ func (t *trial) begin(ctx context.Context, seed uint64, r *result) error {
 	return nil
 }
 
-// putToSleep leaves the pod asleep, with a client that has counted once. It first lets the pod become idle.
+// putToSleep leaves the pod asleep, with a client that has counted once.
 func (t *trial) putToSleep(ctx context.Context) (err error) {
 	if t.counter, err = workload.NewCounter(ctx, t.ground.Dialer(lab.ClientSite), net.JoinHostPort(t.pod.Address, "6379")); err != nil {
 		return err
 	}
-	if err = errors.Join(t.counter.Fill(ctx, 1<<20), t.counter.Once(), task.Pause(ctx, time.Second)); err == nil {
+	if err = errors.Join(t.counter.Fill(ctx, 1<<20), t.counter.Once()); err == nil {
 		_, err = t.ground.Client(t.source).SleepPod(ctx, podName)
 	}
 	if err != nil {

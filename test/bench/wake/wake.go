@@ -129,7 +129,6 @@ func (b bench) wakes(ctx context.Context) (r Result, err error) {
 	for ; r.Wakes < b.Wakes && err == nil; r.Wakes++ {
 		b.status(fmt.Sprintf("wake %d of %d", r.Wakes+1, b.Wakes))
 		timed(&awake, counter.Once)
-		err = errors.Join(err, task.Pause(ctx, time.Second)) // a pod that has just sent is not idle
 		timed(&falls, func() error { _, err := b.client.SleepPod(ctx, pod.Name); return err })
 		err = errors.Join(err, task.Pause(ctx, time.Second))
 		timed(&replies, counter.Once)

@@ -11,6 +11,7 @@ import (
 	"reflect"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
@@ -18,6 +19,9 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/sys/nft"
 	"github.com/drover-mesh/drover/internal/task"
 )
+
+// ownNetns is how package nft names the caller's network namespace.
+const ownNetns = 0
 
 // Pod says how a pod is watched.
 type Pod struct {
@@ -35,17 +39,16 @@ type Bell struct {
 	Missed func()
 	Tasks  *task.Group
 
-	netns int // 0 outside tests
-
 	mu      sync.Mutex
 	pods    map[string]Pod
 	byAddr  map[netip.Addr]string
 	changes int
+	conn    *netlink.Conn            // nil until the first pod is watched; set under writing too
+	waiting map[uint32]chan struct{} // the calls of CatchUp, by the number of their requests
 
 	writing sync.Mutex
 	written int // the changes that the kernel has
 	stamp   nft.Stamp
-	listens bool
 }
 
 // Watch returns when the pod's next packet will be reported.
@@ -95,7 +98,7 @@ func (b *Bell) write(check bool) error {
 	b.mu.Lock()
 	pods, changes := slices.Collect(maps.Values(b.pods)), b.changes
 	b.mu.Unlock()
-	if changes == b.written && (!check || b.stamp.Matches(b.netns, Table)) {
+	if changes == b.written && (!check || b.stamp.Matches(ownNetns, Table)) {
 		return nil
 	}
 	err := b.apply(pods)
@@ -109,17 +112,17 @@ func (b *Bell) write(check bool) error {
 func (b *Bell) apply(pods []Pod) error {
 	if len(pods) == 0 {
 		b.stamp = ""
-		return nft.Remove(b.netns, Table)
+		return nft.Remove(ownNetns, Table)
 	}
 	if err := b.listen(); err != nil {
 		return err
 	}
-	change, err := nft.Edit(b.netns, Table)
+	change, err := nft.Edit(ownNetns, Table)
 	if err != nil {
 		return err
 	}
 	t, stamp := table{change}, b.stamp
-	if stamp == "" || !stamp.Matches(b.netns, Table) {
+	if stamp == "" || !stamp.Matches(ownNetns, Table) {
 		if stamp != "" {
 			defer b.Missed()
 		}
@@ -137,14 +140,51 @@ func (b *Bell) apply(pods []Pod) error {
 
 // listen begins to read the log, so that a host without watched pods needs none of the kernel's modules for it.
 func (b *Bell) listen() error {
-	if b.listens {
+	if b.conn != nil {
 		return nil
 	}
-	conn, err := listen(b.netns)
-	if b.listens = err == nil; b.listens {
-		b.Tasks.Go(func(ctx context.Context) { b.read(ctx, conn) })
+	conn, err := listen()
+	if err != nil {
+		return err
 	}
-	return err
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.conn, b.waiting = conn, map[uint32]chan struct{}{}
+	b.Tasks.Go(func(ctx context.Context) { b.read(ctx, conn) })
+	return nil
+}
+
+// CatchUp returns when Ring has had the packets that passed before the call: the kernel queues its answer to a request behind their
+// reports. It gives up after [Rest], because a full queue drops the answer too.
+func (b *Bell) CatchUp(ctx context.Context) error {
+	b.mu.Lock()
+	if b.conn == nil {
+		b.mu.Unlock()
+		return nil
+	}
+	request, err := b.conn.Send(netlink.Message{Header: netlink.Header{Type: netlink.Noop, Flags: netlink.Request | netlink.Acknowledge}})
+	answered := make(chan struct{})
+	b.waiting[request.Header.Sequence] = answered
+	b.mu.Unlock()
+	defer b.endWait(request.Header.Sequence)
+	if err != nil {
+		return fmt.Errorf("waiting for the reports of packets: %w", err)
+	}
+	select {
+	case <-answered:
+	case <-time.After(Rest):
+	case <-ctx.Done():
+	}
+	return ctx.Err()
+}
+
+func (b *Bell) endWait(request uint32) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if answered, ok := b.waiting[request]; ok {
+		close(answered)
+		delete(b.waiting, request)
+	}
 }
 
 func (b *Bell) read(ctx context.Context, conn *netlink.Conn) {
@@ -158,6 +198,10 @@ func (b *Bell) read(ctx context.Context, conn *netlink.Conn) {
 			b.Missed()
 		}
 		for _, m := range messages {
+			if m.Header.Type == netlink.Error { // an acknowledgement; Receive returns the others as errors
+				b.endWait(m.Header.Sequence)
+				continue
+			}
 			prefix, packet := parseLog(m.Data)
 			p := Parse(packet)
 			pod := p.To.Addr()

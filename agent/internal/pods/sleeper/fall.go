@@ -49,6 +49,9 @@ func (m *Manager) fallAsleep(ctx context.Context, e *entry, p state.Pod, why str
 	if r := m.State.View().Require(state.LevelSleep, "sleep"); !r.OK {
 		return api.Errorf(api.FailedPrecondition, what, "%s", r.Reason).WithCure(r.Cure)
 	}
+	if err := m.Bell.CatchUp(ctx); err != nil { // or an exchange that has just ended would interrupt it
+		return fmt.Errorf("%s: %w", what, err)
+	}
 	dumping, interrupt := context.WithCancelCause(ctx)
 	defer interrupt(nil)
 	m.with(func() { e.interrupt, e.wanted, e.claims = interrupt, "", false })
