@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/drover-mesh/drover/agent/internal/custody/ownership"
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/pager/fill"
@@ -18,7 +19,7 @@ func (rc *Recovery) FailMemoryLost(ctx context.Context, uid string, why error, a
 	if err := rc.Driver.Freeze(ctx, uid); err != nil && !errors.Is(err, driver.ErrNotFound) {
 		rc.Log.Error("freezing a pod that has lost memory", "uid", uid, "err", err)
 	}
-	for arriving(uid) || !rc.Owner.TryLock(uid) { // its move fails too
+	for arriving(uid) || !rc.Owner.TryLockFor(ownership.Maintenance, uid) { // its move fails too
 		if !task.Sleep(ctx, pollInterval) {
 			return ctx.Err()
 		}

@@ -177,12 +177,13 @@ func (tr *Target) Release(ctx context.Context, p migrate.Plan) error {
 	if err != nil {
 		return err
 	}
-	if err := tr.Pagers.Begin(ctx, p.Pod.UID); errors.Is(err, fill.ErrLost) {
+	err = tr.Pagers.Begin(ctx, p.Pod.UID)
+	tr.Pagers.Wake() // if the pager is lost, the pod must be stopped now, whatever the caller does next
+	if errors.Is(err, fill.ErrLost) {
 		return fmt.Errorf("%w: %w", migrate.ErrBereft, err)
 	} else if err != nil {
 		return err
 	}
-	tr.Pagers.Wake() // if the pager is lost, the pod must be stopped now, not only once the move is recorded
 	tr.Tasks.Go(func(ctx context.Context) { process.FaultInArguments(ctx, tr.Driver, p.Pod) })
 	select {
 	case <-time.After(fill.WorkOff): // let the pod catch up first: limits, syncing and retiring the source can wait

@@ -280,8 +280,7 @@ func (m *Manager) undoWake(ctx context.Context, e *entry, p state.Pod) error {
 	}
 	if err := m.Target.Cancel(ctx, plan); errors.Is(err, migrate.ErrRan) {
 		if cutover == nil { // it has lost memory since, and was stopped
-			defer m.setAwake(e)
-			return m.Store.Spend(p.UID)
+			return m.endLost(ctx, e, p)
 		}
 		return errors.Join(cutover.OpenEgress(), m.finishWake(ctx, e, p, 0))
 	} else if err != nil {
@@ -296,7 +295,12 @@ func (m *Manager) undoWake(ctx context.Context, e *entry, p state.Pod) error {
 // finishWake completes the wake of a pod that runs. It is idempotent.
 func (m *Manager) finishWake(ctx context.Context, e *entry, p state.Pod, took time.Duration) error {
 	plan := m.wakePlan(p)
-	if err := errors.Join(m.watchAwake(e), m.Target.Release(ctx, plan)); err != nil {
+	if err := errors.Join(m.watchAwake(e), m.Target.Release(ctx, plan)); errors.Is(err, migrate.ErrBereft) {
+		if err := m.Target.Fail(ctx, plan, err.Error()); err != nil {
+			return err
+		}
+		return m.endLost(ctx, e, p)
+	} else if err != nil {
 		return err
 	}
 	if err := m.Store.Spend(p.UID); err != nil { // before the traces of the restore go, which show that it has run
@@ -312,6 +316,16 @@ func (m *Manager) finishWake(ctx context.Context, e *entry, p state.Pod, took ti
 	m.Counter.Woke(took, false)
 	m.Events.Emit(events.Event{Type: events.Normal, Reason: "Woken", Pod: p.Name, Series: "wake", Message: fmt.Sprintf("woken in %d ms by %s", took.Round(time.Millisecond).Milliseconds(), why)})
 	return m.Target.Forget(ctx, plan)
+}
+
+// endLost ends the sleep of a pod that was stopped because it lost memory just after its wake. It has run, so its image is stale.
+func (m *Manager) endLost(ctx context.Context, e *entry, p state.Pod) error {
+	if err := m.Store.Spend(p.UID); err != nil {
+		return err
+	}
+	m.Counter.Woke(0, true)
+	m.setAwake(e)
+	return m.Target.Forget(ctx, m.wakePlan(p)) // or its next wake would get this one's shared memory
 }
 
 // watchAwake ends the dropping of a pod's acknowledgements, if restore has not.

@@ -3,6 +3,7 @@ package podapi
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 
 	"github.com/drover-mesh/drover/agent/api"
@@ -35,10 +36,15 @@ func (s Sleeping) Wake(ctx context.Context, req *droverv1.WakeRequest) (*droverv
 			return api.Errorf(api.FailedPrecondition, what, "it is stopped").WithCure("run drover pod start " + p.Name)
 		}
 		release, err := s.Pods.Sleeper.Wake(ctx, p, "drover pod wake")
-		if err == nil {
-			release()
+		if err != nil {
+			return err
 		}
-		return err
+		release()
+		if why := s.Pods.Teardown.Failure(p.UID); why != "" {
+			return api.Errorf(api.FailedPrecondition, what, "%s", why).
+				WithCure(fmt.Sprintf("to restart it on its files: drover pod stop %s, then drover pod start %[1]s", p.Name))
+		}
+		return nil
 	}
 	for moves := 0; ; moves++ {
 		out, err := s.atOwner(ctx, what, req.GetName(), (*api.Client).WakePod, wake)
