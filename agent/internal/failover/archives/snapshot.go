@@ -55,7 +55,9 @@ func (x *export) snapshot(ctx context.Context, dir, draft string) (err error) {
 	}
 	x.Reach(ctx, "export.copied")
 	err = x.holding(ctx, x.writers, func() error { return x.lastRound(ctx, mirror) })
-	x.result.PausedMS = float64(time.Since(x.result.Taken).Microseconds()) / 1000
+	if len(x.result.Pods) > 0 {
+		x.result.PausedMS = api.Milliseconds(time.Since(x.result.Taken))
+	}
 	return err
 }
 
@@ -68,7 +70,9 @@ func (x *export) lastRound(ctx context.Context, mirror *filesync.Mirror) error {
 		if err := x.Driver.Freeze(limited, p.UID); err != nil && !errors.Is(err, driver.ErrNotFound) {
 			return err
 		}
-		x.result.Pods = append(x.result.Pods, p.Name)
+		if status, _ := x.Driver.Status(p.UID); status.Live { // one that sleeps has no process to pause
+			x.result.Pods = append(x.result.Pods, p.Name)
+		}
 	}
 	x.Reach(ctx, "export.frozen")
 	err := mirror.Round(limited, func() error { return x.checkDisk(x.Node.StateDir, 0) }) // the disk limit may need a slow scan
