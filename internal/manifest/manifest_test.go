@@ -107,6 +107,15 @@ func TestOneNoticeForEachReason(t *testing.T) {
 	}, set.Notices)
 }
 
+func TestACPUThresholdWithoutSleepGetsANotice(t *testing.T) {
+	pod := func(annotations string) string {
+		return "{apiVersion: v1, kind: Pod, metadata: {name: a, annotations: {" + annotations + "}}, spec: {containers: [{name: a, image: a}]}}"
+	}
+	assert.Equal(t, []string{"stored without effect: drover.dev/sleep-below-cpu (a pod falls asleep by itself only with drover.dev/sleep-after)"},
+		parse(t, pod("drover.dev/sleep-below-cpu: 50m")).Notices)
+	assert.Empty(t, parse(t, pod("drover.dev/sleep-below-cpu: 50m, drover.dev/sleep-after: 5m")).Notices)
+}
+
 func TestNamespaceSelectorsWithOtherLabelsGetANotice(t *testing.T) {
 	for selector, want := range map[string]int{
 		"{}": 0,

@@ -13,6 +13,8 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
+const sleepAfter, sleepBelowCPU = "drover.dev/sleep-after", "drover.dev/sleep-below-cpu"
+
 // member returns a member of a JSON object, or the zero value if either has another type. walk reports wrong types.
 func member[T any](object any, name string) T {
 	fields, _ := object.(map[string]any)
@@ -33,9 +35,13 @@ func (d *decoder) dropBindings(object map[string]any) {
 func (d *decoder) dropByContext(fields map[string]any, t reflect.Type) {
 	switch t {
 	case reflect.TypeFor[metav1.ObjectMeta]():
+		annotations := member[map[string]any](fields, "annotations")
 		// kubectl's copy of the whole object would hold a Secret's values in the clear.
-		delete(member[map[string]any](fields, "annotations"), corev1.LastAppliedConfigAnnotation)
-		for key := range member[map[string]any](fields, "annotations") {
+		delete(annotations, corev1.LastAppliedConfigAnnotation)
+		if annotations[sleepBelowCPU] != nil && annotations[sleepAfter] == nil {
+			d.notice(sleepBelowCPU, stored, "a pod falls asleep by itself only with "+sleepAfter)
+		}
+		for key := range annotations {
 			if strings.HasPrefix(key, "container.apparmor.security.beta.kubernetes.io/") { // not refused: stored pods may have it
 				d.notice("AppArmor annotations", stored, "no AppArmor profile confines the containers")
 			}
