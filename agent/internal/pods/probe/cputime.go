@@ -12,7 +12,7 @@ import (
 // minAllowance is more CPU time than most probes need.
 const minAllowance = 250 * time.Millisecond
 
-// execCost is the most CPU time that an exec probe of a container has used. Some start a whole runtime, which takes a second.
+// execCost is the most CPU time that an exec probe of a container has used. Some start a JVM or Node.js, which takes a second.
 type execCost struct {
 	mu   sync.Mutex
 	most time.Duration
@@ -69,7 +69,7 @@ func (m *meter) charge(clock cpuClock, uid string, allowance time.Duration) (end
 	return func() {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		_, _ = m.settle(clock, uid)
+		_, _ = m.settle(clock, uid) // a pod without a cgroup uses nothing
 		a.probes = slices.DeleteFunc(a.probes, func(left *time.Duration) bool { return left == &allowance })
 	}
 }
@@ -96,7 +96,7 @@ func (m *meter) settle(clock cpuClock, uid string) (*account, error) {
 	return a, nil
 }
 
-// keep forgets all other pods.
+// keep drops the accounts of the pods that are not in uids.
 func (m *meter) keep(uids map[string]bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
