@@ -98,7 +98,7 @@ func statusToProto(s Status) *droverv1.StatusResponse {
 	return &droverv1.StatusResponse{
 		Node: s.Node, Site: s.Site, Version: s.Version, Started: timeToProto(s.Started), PodCidr: s.PodCIDR, PodCidr6: s.PodCIDR6, Overlay: s.Overlay, Leader: s.Leader,
 		Role: s.Role, Servers: s.Servers, AppliedIndex: s.AppliedIndex, NodesAlive: int32(s.NodesAlive),
-		NodesKnown: int32(s.NodesKnown), PodsHere: int32(s.PodsHere), PodsTotal: int32(s.PodsTotal),
+		NodesKnown: int32(s.NodesKnown), PodsHere: int32(s.PodsHere), PodsTotal: int32(s.PodsTotal), PodsAsleep: int32(s.PodsAsleep),
 		Migrations: each(s.Migrations, migrationToProto), Problems: s.Problems,
 		FeatureLevel: s.FeatureLevel, LatestFeatureLevel: s.LatestFeatureLevel, UpgradeAvailable: s.UpgradeAvailable, NodesToUpgrade: s.NodesToUpgrade,
 		Trust: s.Trust, Copies: s.Copies, StateSaved: timeToProto(s.StateSaved),
@@ -112,7 +112,7 @@ func statusFromProto(s *droverv1.StatusResponse) Status {
 		Node: s.GetNode(), Site: s.GetSite(), Version: s.GetVersion(), Started: timeFromProto(s.GetStarted()),
 		PodCIDR: s.GetPodCidr(), PodCIDR6: s.GetPodCidr6(), Overlay: s.GetOverlay(), Leader: s.GetLeader(), Role: s.GetRole(), Servers: each(s.GetServers(), same),
 		AppliedIndex: s.GetAppliedIndex(), NodesAlive: int(s.GetNodesAlive()), NodesKnown: int(s.GetNodesKnown()),
-		PodsHere: int(s.GetPodsHere()), PodsTotal: int(s.GetPodsTotal()),
+		PodsHere: int(s.GetPodsHere()), PodsTotal: int(s.GetPodsTotal()), PodsAsleep: int(s.GetPodsAsleep()),
 		Migrations: each(s.GetMigrations(), migrationFromProto), Problems: each(s.GetProblems(), same),
 		FeatureLevel: s.GetFeatureLevel(), LatestFeatureLevel: s.GetLatestFeatureLevel(), Trust: s.GetTrust(),
 		UpgradeAvailable: s.GetUpgradeAvailable(), NodesToUpgrade: each(s.GetNodesToUpgrade(), same),

@@ -114,6 +114,7 @@ type Status struct {
 	NodesKnown   int         `json:"nodes_known"`
 	PodsHere     int         `json:"pods_here"`
 	PodsTotal    int         `json:"pods_total"`
+	PodsAsleep   int         `json:"pods_asleep,omitempty"`
 	Migrations   []Migration `json:"migrations"` // the open ones
 	Problems     []string    `json:"problems"`   // what is wrong, in words
 

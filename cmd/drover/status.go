@@ -44,11 +44,14 @@ func (c *cli) describeStatus(w io.Writer, s api.Status) error {
 	if s.PodCIDR6 != "" {
 		networks += " and " + s.PodCIDR6
 	}
-	unready := ""
-	if s.PodsNotReady > 0 {
-		unready = fmt.Sprintf(", %d not ready", s.PodsNotReady)
+	ofThose := ""
+	if s.PodsAsleep > 0 {
+		ofThose += fmt.Sprintf(", %d asleep", s.PodsAsleep)
 	}
-	pods := fmt.Sprintf("%d here, %d in the mesh%s; network %s, over %s", s.PodsHere, s.PodsTotal, unready, networks, s.Overlay)
+	if s.PodsNotReady > 0 {
+		ofThose += fmt.Sprintf(", %d not ready", s.PodsNotReady)
+	}
+	pods := fmt.Sprintf("%d here, %d in the mesh%s; network %s, over %s", s.PodsHere, s.PodsTotal, ofThose, networks, s.Overlay)
 	if s.AppliedIndex == 0 {
 		pods = "not known yet: this node has not received the mesh's state since it started"
 	}

@@ -199,6 +199,9 @@ func (c *cli) podUsageTable(w io.Writer, pods []*droverv1.PodUsage, containers b
 		case len(p.GetContainers()) == 0:
 			row := make([]string, len(headings))
 			row[0], row[slices.Index(headings, "NODE")] = p.GetName(), p.GetNode()
+			if p.GetAsleep() {
+				row[slices.Index(headings, "CPU")], row[slices.Index(headings, "MEMORY")] = "asleep", "asleep"
+			}
 			rows = append(rows, row)
 		case containers:
 			for _, one := range p.GetContainers() {

@@ -27,6 +27,7 @@ func amount(milli, mib int64) *droverv1.Resources {
 func (measuring) TopPods(context.Context, *droverv1.TopPodsRequest) (*droverv1.TopPodsResponse, error) {
 	return &droverv1.TopPodsResponse{Pods: []*droverv1.PodUsage{
 		{Name: "job", Node: "ams", Used: amount(0, 0), Requests: amount(0, 0), Limits: amount(0, 0)},
+		{Name: "nap", Node: "ams", Used: amount(0, 0), Requests: amount(0, 0), Limits: amount(0, 0), Asleep: true},
 		{Name: "redis", Node: "ams", Used: amount(250, 96), Requests: amount(100, 128), Limits: amount(0, 128), Containers: []*droverv1.ContainerUsage{
 			{Name: "main", Used: amount(0, 90), Requests: amount(0, 112), Limits: amount(0, 112)},
 			{Name: "exporter", Used: amount(250, 6), Requests: amount(100, 16), Limits: amount(1000, 16)},

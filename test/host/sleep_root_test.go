@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -34,7 +35,8 @@ func TestASleepingPodWakesForWhatIsMeantForIt(t *testing.T) {
 	n.sleep()
 	m.awaitListed(t, "nap +1/1 +Sleeping")
 	assert.Contains(t, m.do(t, "nyc", "pod", "logs", "nap"), "listening")
-	assert.Regexp(t, "nap ", m.do(t, "nyc", "top", "pods"))
+	m.awaitOutput(t, "nyc", "nap +ams +asleep +- +asleep", "top", "pods")
+	m.awaitOutput(t, "nyc", "1 in the mesh, 1 asleep;", "status")
 	assert.Contains(t, m.do(t, "nyc", "pod", "sleep", "nap"), "is asleep", "a second time")
 	m.inSite(t, "ams", "nft flush ruleset")
 	const nap = 6 * time.Second
@@ -454,6 +456,7 @@ func TestOtherFeaturesKnowSleepingPods(t *testing.T) {
 	t.Log("what needs the running pod is refused, and an export does not")
 	m.refused(t, "is asleep", admin, "checkpoint", "create", "nap")
 	m.inSite(t, admin, "drover volume export naps - | tar t")
+	assert.Regexp(t, "^wrote [^;]*$", m.do(t, admin, "volume", "export", "naps", filepath.Join(t.TempDir(), "naps.tar")), "nothing was paused")
 	eventually(t, "a standby is refused", func() error {
 		if _, stderr, _ := m.drover(t, admin, "pod", "replicate", "nap"); !strings.Contains(stderr, "is asleep") {
 			return fmt.Errorf("it says %q", stderr)

@@ -183,7 +183,9 @@ type StatusResponse struct {
 	// How many pods should be ready, and are not. This and the next field are unset while the node knows no leader.
 	PodsNotReady int32 `protobuf:"varint,31,opt,name=pods_not_ready,json=podsNotReady,proto3" json:"pods_not_ready,omitempty"`
 	// Sorted by reason, with at most 250 for each.
-	Unhealthy     []*UnhealthyObject `protobuf:"bytes,32,rep,name=unhealthy,proto3" json:"unhealthy,omitempty"`
+	Unhealthy []*UnhealthyObject `protobuf:"bytes,32,rep,name=unhealthy,proto3" json:"unhealthy,omitempty"`
+	// How many of pods_total sleep.
+	PodsAsleep    int32 `protobuf:"varint,33,opt,name=pods_asleep,json=podsAsleep,proto3" json:"pods_asleep,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -442,6 +444,13 @@ func (x *StatusResponse) GetUnhealthy() []*UnhealthyObject {
 	return nil
 }
 
+func (x *StatusResponse) GetPodsAsleep() int32 {
+	if x != nil {
+		return x.PodsAsleep
+	}
+	return 0
+}
+
 // UnhealthyObject is a workload, a Service, or a pod without a workload that needs attention.
 type UnhealthyObject struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -624,7 +633,7 @@ const file_mesh_proto_rawDesc = "" +
 	"mesh.proto\x12\tdrover.v1\x1a\fdrills.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x10migrations.proto\"\x0f\n" +
 	"\rStatusRequest\"\x13\n" +
 	"\x11RotateKeysRequest\"\x14\n" +
-	"\x12RotateKeysResponse\"\xf8\b\n" +
+	"\x12RotateKeysResponse\"\x99\t\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04site\x18\x02 \x01(\tR\x04site\x12\x18\n" +
@@ -664,7 +673,9 @@ const file_mesh_proto_rawDesc = "" +
 	"\vstate_saved\x18\x1e \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"stateSaved\x12$\n" +
 	"\x0epods_not_ready\x18\x1f \x01(\x05R\fpodsNotReady\x128\n" +
-	"\tunhealthy\x18  \x03(\v2\x1a.drover.v1.UnhealthyObjectR\tunhealthy\"\x89\x01\n" +
+	"\tunhealthy\x18  \x03(\v2\x1a.drover.v1.UnhealthyObjectR\tunhealthy\x12\x1f\n" +
+	"\vpods_asleep\x18! \x01(\x05R\n" +
+	"podsAsleep\"\x89\x01\n" +
 	"\x0fUnhealthyObject\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x12\n" +

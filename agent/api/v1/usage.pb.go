@@ -140,7 +140,9 @@ type PodUsage struct {
 	// 0 if any container has no limit.
 	Limits *Resources `protobuf:"bytes,5,opt,name=limits,proto3" json:"limits,omitempty"`
 	// Only those that have a process.
-	Containers    []*ContainerUsage `protobuf:"bytes,6,rep,name=containers,proto3" json:"containers,omitempty"`
+	Containers []*ContainerUsage `protobuf:"bytes,6,rep,name=containers,proto3" json:"containers,omitempty"`
+	// It sleeps, and so uses nothing.
+	Asleep        bool `protobuf:"varint,7,opt,name=asleep,proto3" json:"asleep,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -215,6 +217,13 @@ func (x *PodUsage) GetContainers() []*ContainerUsage {
 		return x.Containers
 	}
 	return nil
+}
+
+func (x *PodUsage) GetAsleep() bool {
+	if x != nil {
+		return x.Asleep
+	}
+	return false
 }
 
 type ContainerUsage struct {
@@ -552,7 +561,7 @@ const file_usage_proto_rawDesc = "" +
 	"\x03pod\x18\x02 \x01(\tR\x03pod\"l\n" +
 	"\x0fTopPodsResponse\x12'\n" +
 	"\x04pods\x18\x01 \x03(\v2\x13.drover.v1.PodUsageR\x04pods\x120\n" +
-	"\amissing\x18\x02 \x03(\v2\x16.drover.v1.MissingNodeR\amissing\"\xf7\x01\n" +
+	"\amissing\x18\x02 \x03(\v2\x16.drover.v1.MissingNodeR\amissing\"\x8f\x02\n" +
 	"\bPodUsage\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12(\n" +
@@ -561,7 +570,8 @@ const file_usage_proto_rawDesc = "" +
 	"\x06limits\x18\x05 \x01(\v2\x14.drover.v1.ResourcesR\x06limits\x129\n" +
 	"\n" +
 	"containers\x18\x06 \x03(\v2\x19.drover.v1.ContainerUsageR\n" +
-	"containers\"\xae\x01\n" +
+	"containers\x12\x16\n" +
+	"\x06asleep\x18\a \x01(\bR\x06asleep\"\xae\x01\n" +
 	"\x0eContainerUsage\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12(\n" +
 	"\x04used\x18\x02 \x01(\v2\x14.drover.v1.ResourcesR\x04used\x120\n" +

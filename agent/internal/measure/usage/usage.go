@@ -147,6 +147,7 @@ func resources(list, defaults corev1.ResourceList) *droverv1.Resources {
 func sum(p state.Pod, containers []*droverv1.ContainerUsage) *droverv1.PodUsage {
 	u := &droverv1.PodUsage{
 		Name: p.Name, Node: p.Node, Containers: containers, Used: &droverv1.Resources{}, Requests: &droverv1.Resources{}, Limits: &droverv1.Resources{},
+		Asleep: p.Sleep != nil && len(containers) == 0, // the record lags behind a wake
 	}
 	add := func(to, r *droverv1.Resources) {
 		to.CpuMilli += r.GetCpuMilli()

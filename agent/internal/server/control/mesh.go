@@ -89,6 +89,7 @@ func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 		}
 	}
 	s.PodsTotal, s.PodsHere = len(v.Pods()), len(v.PodsAt(h.Config.Node))
+	s.PodsAsleep = len(slices.DeleteFunc(v.Pods(), func(p state.Pod) bool { return p.Sleep == nil }))
 	s.Problems = append(s.Problems, h.brokenTunnels(nodes)...)
 	if tunnels := h.Router.Tunnels; tunnels != nil {
 		s.Problems = append(s.Problems, nat.Problems(ctx, tunnels.Traversal, v, h.Config.Node)...)
