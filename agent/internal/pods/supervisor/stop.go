@@ -78,7 +78,11 @@ func (su *Supervisor) startStopped(ctx context.Context, what string, p state.Pod
 	if err := su.checkVolumes(p.UID, p.Needs.Volumes); err != nil {
 		return api.Errorf(api.FailedPrecondition, what, "%w", err).WithCure("try again when that pod runs")
 	}
-	if err := errors.Join(su.Sleep.Discard(ctx, p), su.Teardown.ClearFailure(p.UID)); err != nil {
+	var err error
+	if su.MemoryLost(ctx, p.UID) { // recovery has yet to see that, and would take it for a loss of the new run
+		err = su.Teardown.Pagers.End(ctx, p.UID)
+	}
+	if err := errors.Join(err, su.Sleep.Discard(ctx, p), su.Teardown.ClearFailure(p.UID)); err != nil {
 		return fmt.Errorf("%s: %w", what, err)
 	}
 	if err := su.Proposer.Commit(ctx, what, state.StopPod{Name: p.Name, UID: p.UID}); err != nil {
