@@ -61,24 +61,16 @@ func (n *napper) restart() *napper {
 func TestAWakeThatLosesItsPagerNeverGoesOnWithoutTheMemory(t *testing.T) {
 	m := begin(t)
 	n := m.napper(t, "ams", napperPod("nap", "", "", ""))
-
-	t.Log("before the pod has run, the wake is repeated")
-	n.sleep()
-	met := m.meet(t, "ams", "wake.gate", func() { m.losePager(t, "ams", n.pod.UID) })
-	n.ask("")
-	require.True(t, met())
-	n.requireWhole()
-	assert.Zero(t, n.await("Running").Restarts())
-
 	for _, agentToo := range []bool{false, true} {
-		t.Log("afterwards, the pod fails and says why; the agent dies too:", agentToo)
-		n.sleep()
-		since := time.Now()
-		met = m.meet(t, "ams", "wake.resumed", func() {
+		lose := func() {
 			if m.losePager(t, "ams", n.pod.UID); agentToo {
 				m.kill(t, "ams")
 			}
-		})
+		}
+		t.Log("after the gate, the pod fails and says why; the agent dies too:", agentToo)
+		n.sleep()
+		since := time.Now()
+		met := m.meet(t, "ams", "wake.resumed", lose)
 		_, stderr, exit := m.drover(t, "fra", "pod", "wake", "nap")
 		assert.NotZero(t, exit)
 		assert.True(t, agentToo || strings.Contains(stderr, "is lost"), stderr)
@@ -86,6 +78,17 @@ func TestAWakeThatLosesItsPagerNeverGoesOnWithoutTheMemory(t *testing.T) {
 		m.awaitWhole(t)
 		n.requireLost("ams", since)
 		n = n.restart()
+		n.sleep()
+		n.requireWhole()
+
+		t.Log("before the gate, the wake is repeated; the agent dies too:", agentToo)
+		n.sleep()
+		met = m.meet(t, "ams", "wake.gate", lose)
+		n.ask("")
+		require.True(t, met())
+		m.awaitWhole(t)
+		n.requireWhole()
+		n.await("Running")
 	}
 }
 

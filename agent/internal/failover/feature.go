@@ -72,6 +72,9 @@ func New(
 		Node: n, Driver: env.Driver, State: m.Quorum, Copies: keep.Copies, Owner: keep.Owner, Peers: m.Peers, Router: net.Router, Teardown: keep.Teardown, Log: env.Log,
 	}
 	memoryLost := func(ctx context.Context, uid string, why error) error {
+		if local.Sleeper.Gated(uid) { // it has not run, so its wake is repeated with all of its memory
+			return nil
+		}
 		return f.Recovery.FailMemoryLost(ctx, uid, why, arriving)
 	}
 

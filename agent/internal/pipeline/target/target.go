@@ -174,10 +174,9 @@ func (tr *Target) Release(ctx context.Context, p migrate.Plan) error {
 	if errors.Is(err, route.ErrNoPod) { // the host has rebooted, or the pod has left: no packets are held
 		return nil
 	}
-	if err != nil {
-		return err
+	if err == nil {
+		err = tr.Pagers.Begin(ctx, p.Pod.UID)
 	}
-	err = tr.Pagers.Begin(ctx, p.Pod.UID)
 	tr.Pagers.Wake() // if the pager is lost, the pod must be stopped now, whatever the caller does next
 	if errors.Is(err, fill.ErrLost) {
 		return fmt.Errorf("%w: %w", migrate.ErrBereft, err)

@@ -219,7 +219,10 @@ func (m *Manager) tend(ctx context.Context, e *entry) {
 		case sleepstore.Absent:
 			return m.watchIdle(ctx, e)
 		case sleepstore.Leftover:
-			return lockRetry, m.cleanUp(ctx, p)
+			if err := m.cleanUp(ctx, p); err != nil {
+				return 0, err
+			}
+			return lockRetry, nil
 		default:
 			return m.tendAsleep(ctx, e)
 		}

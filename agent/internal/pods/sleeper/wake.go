@@ -251,7 +251,8 @@ func (m *Manager) stage(ctx context.Context, plan migrate.Plan) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(disk.EmptyDirs(images), restore.LinkImages(lent, images), pagers.End(ctx, uid)); err != nil {
+	// All wakes of a pod have one ID, so this one must not find the shared memory or the pager of an earlier one.
+	if err := errors.Join(disk.EmptyDirs(images), restore.LinkImages(lent, images), m.Target.PageReceiver.Discard(ctx, plan)); err != nil {
 		return err
 	}
 	if plan.Mode != migrate.StopCopy {
@@ -325,7 +326,7 @@ func (m *Manager) endLost(ctx context.Context, e *entry, p state.Pod) error {
 	}
 	m.Counter.Woke(0, true)
 	m.setAwake(e)
-	return m.Target.Forget(ctx, m.wakePlan(p)) // or its next wake would get this one's shared memory
+	return m.Target.Forget(ctx, m.wakePlan(p))
 }
 
 // watchAwake ends the dropping of a pod's acknowledgements, if restore has not.
