@@ -88,7 +88,7 @@ func TestAWakeThatLosesItsPagerNeverGoesOnWithoutTheMemory(t *testing.T) {
 		require.True(t, met())
 		m.awaitWhole(t)
 		n.requireWhole()
-		n.await("Running")
+		assert.Zero(t, n.await("Running").Restarts())
 	}
 }
 
