@@ -58,6 +58,51 @@ func TestTrafficContinuesWithinTwoSeconds(t *testing.T) {
 	}
 }
 
+// outages are long enough for a search to slow down, and end at different points of its pauses.
+var outages = []time.Duration{17 * time.Second, 33 * time.Second, 61 * time.Second, 149 * time.Second}
+
+// A restored server has a new key, and each node learns it in its own time.
+func TestARelayWithANewKeyCarriesAPairAtOnce(t *testing.T) {
+	for _, outage := range outages {
+		t.Run(outage.String(), func(t *testing.T) {
+			w := newWorld(t)
+			relay, a, b := w.relay("relay", 5*time.Millisecond), w.hidden("a", false), w.hidden("b", true)
+			w.start()
+			w.run(5*time.Second, a, b)
+			w.newKey(relay)
+			relay.relay.Set(w.plan(relay))
+			a.finder.set(w.plan(a), w.now)
+			w.run(outage, a, b)
+			require.Less(t, w.gap(a, b, func() { b.finder.set(w.plan(b), w.now) }), 300*time.Millisecond)
+		})
+	}
+}
+
+func TestAPairWhoseRelayLeavesThePlanTakesTheNextNearest(t *testing.T) {
+	w, a, b, _, near := pair(t, true)
+	w.relay("between", 20*time.Millisecond)
+	w.start()
+	w.run(5*time.Minute, a, b)
+	require.Less(t, w.gap(a, b, func() {
+		a.finder.set(w.plan(a, near), w.now)
+		b.finder.set(w.plan(b, near), w.now)
+	}), 300*time.Millisecond)
+	require.Equal(t, "between", w.path(a, b).Relay)
+}
+
+func TestAPairTakesTheFirstRelayThatComesBack(t *testing.T) {
+	for _, outage := range outages {
+		t.Run(outage.String(), func(t *testing.T) {
+			w, a, b, far, near := pair(t, true)
+			far.down, near.down = true, true
+			w.run(outage, a, b)
+			far.down = false
+			w.run(2*greetEvery+time.Second, a, b) // the two relays take turns
+			require.LessOrEqual(t, w.gap(a, b, func() {}), 100*time.Millisecond)
+		})
+	}
+}
+
 func TestAPathThatFailsInOneDirectionIsLeft(t *testing.T) {
 	w, a, b, _, _ := pair(t, false)
 	require.Less(t, w.gap(a, b, func() { w.cut = func(x, y netip.Addr) bool { return x == a.public && y == b.public } }), 3*time.Second)

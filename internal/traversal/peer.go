@@ -63,6 +63,7 @@ type peer struct {
 	// These are for a peer that is not hidden.
 	door     netip.AddrPort // the address of its relay that has answered last
 	greeted  bool           // it has answered the last ping there
+	missed   bool           // it had not answered the one before
 	observed [2]netip.AddrPort
 }
 

@@ -16,14 +16,19 @@ func (f *finder) ping(p *peer, over path, candidates []netip.AddrPort, now time.
 	f.sendOver(p, over, p.seal(message{kind: kindPing, from: f.plan.Self, id: f.lastID, direct: over.relay == nil, addrs: candidates}))
 }
 
-// pingAll tries every path. The relayed pings tell a hidden peer where to send its own, which opens its router for these.
+// try pings a path. A relayed ping tells a hidden peer where to send its own, which opens its router for the direct ones.
+func (f *finder) try(p *peer, over path, now time.Time) {
+	if over.relay != nil && p.Hidden {
+		f.ping(p, over, f.own, now)
+	} else {
+		f.ping(p, over, nil, now)
+	}
+}
+
+// pingAll tries every path.
 func (f *finder) pingAll(p *peer, now time.Time) {
 	for _, over := range f.paths(p) {
-		if over.relay != nil && p.Hidden {
-			f.ping(p, over, f.own, now)
-		} else {
-			f.ping(p, over, nil, now)
-		}
+		f.try(p, over, now)
 	}
 	if p.path.relay == nil && !slices.Contains(p.candidates, p.path.direct) {
 		f.ping(p, p.path, nil, now)
@@ -37,7 +42,16 @@ func (f *finder) greet(r *peer, now time.Time) {
 			f.ping(r, path{direct: c}, nil, now)
 		}
 	}
-	r.greeted = false
+	r.missed, r.greeted = !r.greeted, false
+}
+
+// searchThrough tries a relay that has begun to answer for every lost peer, whose next search may be a minute away.
+func (f *finder) searchThrough(r *peer, now time.Time) {
+	for _, p := range f.peers {
+		if p.stage == searching && p != r {
+			f.try(p, path{relay: r}, now)
+		}
+	}
 }
 
 func (f *finder) handle(packet []byte, over path, now time.Time) {
@@ -81,6 +95,9 @@ func (f *finder) answered(p *peer, over path, rtt time.Duration, addrs []netip.A
 	if !p.Hidden && over.relay == nil && len(addrs) == 1 {
 		if !p.greeted {
 			p.door, p.greeted = netip.AddrPortFrom(over.direct.Addr(), f.plan.RelayPort), true
+			if p.missed && slices.Contains(f.relays, p) {
+				f.searchThrough(p, now)
+			}
 		}
 		p.observed[addrs[0].Addr().BitLen()/128] = addrs[0]
 		defer f.reviewOwn(now)

@@ -54,15 +54,20 @@ func newWorld(t testing.TB) *world {
 }
 
 func (w *world) add(name string, delay time.Duration) *node {
-	key, err := ecdh.X25519().GenerateKey(rand.Reader)
-	require.NoError(w.t, err)
 	i := byte(len(w.nodes) + 1)
 	n := &node{
-		Peer:    Peer{Node: name, Addr: netip.AddrFrom4([4]byte{10, 86, 0, i}), Key: key.PublicKey().Bytes(), Port: wireGuardPort},
-		private: key.Bytes(), public: netip.AddrFrom4([4]byte{198, 51, i, 1}), delay: delay,
+		Peer:   Peer{Node: name, Addr: netip.AddrFrom4([4]byte{10, 86, 0, i}), Port: wireGuardPort},
+		public: netip.AddrFrom4([4]byte{198, 51, i, 1}), delay: delay,
 	}
+	w.newKey(n)
 	w.nodes = append(w.nodes, n)
 	return n
+}
+
+func (w *world) newKey(n *node) {
+	key, err := ecdh.X25519().GenerateKey(rand.Reader)
+	require.NoError(w.t, err)
+	n.Key, n.private = key.PublicKey().Bytes(), key.Bytes()
 }
 
 func (w *world) relay(name string, delay time.Duration) *node {
