@@ -98,7 +98,7 @@ func (f *finder) set(plan Plan, now time.Time) {
 	clear(f.direct)
 	for _, p := range f.peers {
 		lostRelay := p.path.relay != nil && !slices.Contains(f.relays, p.path.relay)
-		if lostRelay && len(f.relays) > 0 { // the direct paths have not answered, or it would have had no relay
+		if lostRelay && len(f.relays) > 0 { // a relayed peer has no direct path that works
 			p.path, p.rtt = path{relay: f.relays[0]}, 0
 			p.upgradeAt, p.upgradePause = time.Time{}, 0
 		} else if all := f.paths(p); len(all) > 0 && (lostRelay || p.path == path{}) {

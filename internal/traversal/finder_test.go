@@ -58,7 +58,7 @@ func TestTrafficContinuesWithinTwoSeconds(t *testing.T) {
 	}
 }
 
-// outages are long enough for a search to slow down, and end at different points of its pauses.
+// outages are long enough for a search to slow down. None is a multiple of greetEvery, where a slow search succeeds by chance.
 var outages = []time.Duration{17 * time.Second, 33 * time.Second, 61 * time.Second, 149 * time.Second}
 
 // A restored server has a new key, and each node learns it in its own time.
