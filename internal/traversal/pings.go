@@ -45,7 +45,7 @@ func (f *finder) greet(r *peer, now time.Time) {
 	r.missed, r.greeted = !r.greeted, false
 }
 
-// searchThrough pings each unreachable peer through a relay that has just come back. Its next search may be a minute away.
+// searchThrough pings each unreachable peer through a relay that has just come back, because the next search may be a minute away.
 func (f *finder) searchThrough(r *peer, now time.Time) {
 	for _, p := range f.peers {
 		if p.stage == searching && p != r {
